@@ -154,7 +154,7 @@ async function declareAsOwner(owner: KubernetesObject): Promise<void> {
   const owners = [owner.metadata.name];
   const { workloads } = translate({
     objects: [withBinding(replicated, { owners }), owner],
-    compatibility: { legacyPods: new Set(owners), isStored: () => true },
+    compatibility: { isStored: () => true },
   });
   const { spec } = defined(workloads[0], "the workload");
   await client.declare(

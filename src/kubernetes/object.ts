@@ -47,6 +47,6 @@ export interface Diagnostic extends FieldMessage {
    */
   readonly severity: "error" | "warning" | "note";
   readonly object: ObjectKey;
-  /** Marks a value that 0.3.0 accepted. The value is an error, but only a warning if it is already stored. */
+  /** Marks a value that stored objects may have. The value is an error, but only a warning if it is already stored. */
   readonly isHarmful?: true;
 }

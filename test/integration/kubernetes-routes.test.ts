@@ -61,7 +61,7 @@ describe("an Ingress", () => {
       secret,
       ingress({ secret: "tls" }, 'enable-cors: "true"', 'limit-rps: "2"'),
     ];
-    const compatibility = { isStored: () => true, legacyPods: new Set(["web"]) };
+    const compatibility = { isStored: () => true };
     expect(translate({ objects, compatibility }).workloads.map(({ spec }) => hostItemsOf(spec))).toEqual([
       [{ ...site, certificate, cors: { credentials: true }, rateLimit: "10/5s" }],
     ]);

@@ -1,14 +1,194 @@
-/** `kubernetes.json` has objects, and the template hashes that the translator of 0.3.0 gave them. */
-import { expect, test } from "bun:test";
-import { translate } from "../../src/kubernetes/translate/translate.ts";
-import { templateHashOf } from "../../src/wire/encoding/digest.ts";
+/** Kubernetes objects as each release stored them: see kubernetes.record.ts. The tests are consecutive steps. */
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { fileOf } from "../../src/applying/testing/kubernetes-files.ts";
+import { MusterClient } from "../../src/client/muster-client.ts";
+import { keyOf, type KubernetesObject } from "../../src/kubernetes/object.ts";
+import { openObjectStore } from "../../src/kubernetes/objects/object-store.ts";
+import { reconcile } from "../../src/kubernetes/objects/reconcile.ts";
+import { objectInDeployment } from "../../src/kubernetes/objects/records.ts";
+import { object, service, validated, workload } from "../../src/kubernetes/translate/testing/objects.ts";
+import { defined } from "../../src/model/assert.ts";
+import { allVolumeMountsOf } from "../../src/model/deployment/template.ts";
+import { allPortsOf } from "../../src/model/network/published-aliases.ts";
+import { parseManifests } from "../kubernetes/upgrades.ts";
+import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
+import { waitFor } from "../wait-for.ts";
+import type { Recording } from "./kubernetes.record.ts";
 
-const { objects, hashes } = await Bun.file(`${import.meta.dir}/kubernetes.json`).json();
+const packed = await Bun.file(`${import.meta.dir}/kubernetes.json.gz`).bytes();
+const recording: Recording = JSON.parse(Buffer.from(Bun.gunzipSync(packed)).toString());
+const manifests = parseManifests(await Bun.file(`${import.meta.dir}/kubernetes.yaml`).text()).map(validated);
 
-test("workloads of 0.3.0 keep their templates", () => {
-  const compatibility = { legacyPods: new Set(Object.keys(hashes)), isStored: () => true };
-  const { workloads } = translate({ objects, compatibility });
-  expect(Object.fromEntries(workloads.map(({ spec }) => [spec.name, templateHashOf(spec.template)]))).toEqual(
-    hashes,
+/** Returns an object of kubernetes.yaml, after a replacement in its JSON. */
+function edited(kind: string, name: string, before = "", after = ""): KubernetesObject {
+  const text = JSON.stringify(manifests.find((one) => one.kind === kind && one.metadata.name === name));
+  expect(text).toContain(before);
+  return JSON.parse(text.replace(before, after));
+}
+
+const restarted = (kind: string, name: string) =>
+  edited(
+    kind,
+    name,
+    '"template":{"metadata":{',
+    '"template":{"metadata":{"annotations":{"restarted":"now"},',
   );
+
+describe.each(Object.entries(recording))("objects of %s", (version, { stored, reconciled }) => {
+  const [isFirst, isLast] = [version === "0.3.0", version === "0.5.0"];
+  let node: MemoryNode;
+  let client: MusterClient;
+  let first: Awaited<ReturnType<typeof state>>;
+
+  const view = (name: string) => client.inspect({ namespace: "shop", name });
+  const translationOf = async (name: string) => objectInDeployment((await view(name)).spec)?.translation;
+  const attempt = (...objects: readonly object[]) =>
+    node.muster("apply -n shop -f -", fileOf(...objects.map((one) => JSON.stringify(one))));
+
+  async function apply(...objects: readonly object[]): Promise<string> {
+    const { code, out, errors } = await attempt(...objects);
+    expect(code, errors).toBe(0);
+    return out + errors;
+  }
+
+  /** Writes as the API server does for kubectl and Helm. */
+  async function send(...objects: readonly KubernetesObject[]): Promise<void> {
+    const store = openObjectStore(client, console.error);
+    for (const one of objects) await store.write(keyOf(one), () => ({ object: one }));
+    await store.close();
+  }
+
+  async function state() {
+    const views = await Promise.all(stored.specs.map(({ name }) => view(name)));
+    const { job, spec } = await view("migrate");
+    return {
+      hashes: Object.fromEntries(views.map(({ name, templateHash }) => [name, templateHash])),
+      volumes: views.map(({ spec: { template } }) => [
+        template.copies,
+        allVolumeMountsOf(template).map(({ volume, from, shared, perReplica }) => [
+          volume,
+          from,
+          shared,
+          perReplica,
+        ]),
+      ]),
+      migration: [job?.last, job?.working, spec.job],
+    };
+  }
+
+  /** Returns the workloads that get a new template. No change may affect a volume or the finished Job. */
+  async function replacedBy(change: () => Promise<unknown>): Promise<readonly string[]> {
+    const before = await state();
+    await change();
+    const { hashes, volumes, migration } = await state();
+    expect([volumes, migration]).toEqual([first.volumes, first.migration]);
+    return Object.keys(hashes)
+      .filter((name) => hashes[name] !== before.hashes[name])
+      .toSorted();
+  }
+
+  beforeAll(async () => {
+    node = await createMemoryNode();
+    client = new MusterClient(node.socketPath);
+    for (const document of stored.documents) await client.documents.put(document, { createOnly: true });
+    for (const spec of stored.specs) await client.declare(spec, { createOnly: true });
+    await waitFor("the Job has finished", async () => (await view("migrate")).job?.last);
+    first = await state();
+  });
+  afterAll(() => node.close());
+
+  test("a reconciliation replaces no pod, and writes the same specs as the last release", async () => {
+    expect(await replacedBy(() => reconcile(client, "shop"))).toEqual([]);
+    for (const spec of reconciled.specs)
+      expect((await view(spec.name)).spec).toEqual(await client.sealed(spec));
+  });
+
+  test("applying the same objects replaces no pod", async () => {
+    const objects = manifests.filter(({ metadata }) => !isLast || metadata.name !== "odd");
+    expect(await replacedBy(() => apply(...objects))).toEqual([]);
+    expect(await replacedBy(() => send(...objects))).toEqual([]);
+    expect((await view("migrate")).spec.job?.expireAfterMs === undefined).toBe(isFirst);
+  });
+
+  test("a finished Job with the labels of a new chart neither runs nor gains an expiry", async () => {
+    expect(await replacedBy(() => apply(edited("Job", "migrate", '"one"', '"two"')))).toEqual([]);
+  });
+
+  test("a mounted file and an autoscaler change in place", async () => {
+    const changes = [
+      edited("ConfigMap", "settings", "green", "blue"),
+      edited("HorizontalPodAutoscaler", "web", '"maxReplicas":4', '"maxReplicas":5'),
+    ];
+    expect(await replacedBy(() => send(...changes))).toEqual([]);
+    expect((await view("app")).spec.template.ownConfigs).toContainEqual(
+      expect.objectContaining({ content: "blue" }),
+    );
+    expect((await view("web")).spec.scale).toMatchObject({ max: 5 });
+  });
+
+  test("a new Service adds no variable to a kept template, and a canary can share its port", async () => {
+    const canary = workload({ name: "canary", app: "site", container: "image: web" });
+    expect(await replacedBy(() => apply(service("", "redis"), canary))).toEqual([]);
+    expect(JSON.stringify((await view("site")).spec).includes("REDIS_PORT")).toBe(isLast);
+    for (const name of ["site", "canary"])
+      expect(
+        allPortsOf((await view(name)).spec).filter(({ published }) => published === 30_080),
+      ).toHaveLength(1);
+  });
+
+  test.skipIf(isLast)("a value that is now refused blocks only a new pod template", async () => {
+    const scaled = edited("Deployment", "odd", '"spec":{', '"spec":{"replicas":2,');
+    expect(await apply(scaled, service("", "odd"))).toContain("the pods keep running");
+    expect(await view("odd")).toMatchObject({
+      templateHash: first.hashes["odd"],
+      spec: { replicas: 2, aliasMaps: [{ name: "odd" }] },
+    });
+    expect(await attempt(restarted("Deployment", "odd"))).toMatchObject({
+      code: 1,
+      errors: expect.stringContaining("needs a directory"),
+    });
+  });
+
+  test("a workload that lacks a Secret keeps running, and still follows its Services", async () => {
+    const store = openObjectStore(client, console.error);
+    const remove = () =>
+      store.delete({ kind: "Secret", namespace: "shop", name: "login" }).then(() => store.close());
+    expect(await replacedBy(remove)).toEqual([]);
+    expect(await replacedBy(() => send(service("selector: {app: site}", "second")))).toEqual([]);
+    expect((await view("site")).spec.aliasMaps).toContainEqual(expect.objectContaining({ name: "second" }));
+    expect(await replacedBy(() => send(edited("Secret", "login")))).toEqual(isFirst ? ["site", "web"] : []);
+    expect(await translationOf("site")).toBe(3);
+  });
+
+  test("a new key reaches the pods, with a new template only if the stored one lists the keys", async () => {
+    const settings = object("ConfigMap", "settings", "data: {colour: blue, shape: round}");
+    expect(await replacedBy(() => send(settings))).toEqual(isFirst ? ["app"] : []);
+    expect((await view("app")).spec.template.ownConfigs).toContainEqual(
+      expect.objectContaining({ content: "round" }),
+    );
+  });
+
+  test("a new pod template gets today's translation, with the same volumes", async () => {
+    const objects = [restarted("Deployment", "app"), restarted("StatefulSet", "member")];
+    expect(await replacedBy(() => apply(...objects))).toEqual(["app", "member"]);
+    expect([await translationOf("app"), await translationOf("member")]).toEqual([3, 3]);
+    expect(allVolumeMountsOf((await view("member")).spec.template)).toMatchObject([{ group: 2000 }]);
+  });
+});
+
+test.each([
+  ["variable", edited("ConfigMap", "conf", "red", "pink"), "pink"],
+  ["node port", edited("Service", "site", "30080", "30081"), '"published":[30081]'],
+])("a changed %s gives a workload of 0.3.0 today's translation", async (_name, changed, expected) => {
+  const node = await createMemoryNode();
+  await using _ = { [Symbol.asyncDispose]: () => node.close() };
+  const client = new MusterClient(node.socketPath);
+  const { documents, specs } = defined(recording["0.3.0"], "the recording").stored;
+  for (const document of documents) await client.documents.put(document, { createOnly: true });
+  for (const spec of specs.filter(({ name }) => name === "site"))
+    await client.declare(spec, { createOnly: true });
+  expect(await node.muster("apply -n shop -f -", JSON.stringify(changed))).toMatchObject({ code: 0 });
+  const { spec } = await client.inspect({ namespace: "shop", name: "site" });
+  expect(objectInDeployment(spec)?.translation).toBe(3);
+  expect(JSON.stringify(spec)).toContain(expected);
 });

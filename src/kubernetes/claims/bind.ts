@@ -163,7 +163,7 @@ export class Binder {
       !(isTrusted && (await this.#lacksProvisioner(claim)))
     )
       return undefined;
-    // 0.3.0 gave every claim a volume of its own, whose data the claim keeps.
+    // A claim that already has a volume of its own keeps that data.
     if (await this.#hasVolume(claim)) return undefined;
     if (!isTrusted)
       return `${formatKey(key)} asks for a PersistentVolume, which gives access to the host: an operator must create the claim and its workloads`;
@@ -193,7 +193,7 @@ export class Binder {
     return found["provisioner"] === "kubernetes.io/no-provisioner";
   }
 
-  /** Returns a refusal if the claim may have two copies from 0.3.0, of which only their machines know. */
+  /** Returns a refusal if the claim may be in a deleted workload's two copies, of which only their machines know. */
   async #unreachableCopies(
     { deployments }: NamespaceSnapshot,
     claim: KubernetesObject,

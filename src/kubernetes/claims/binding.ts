@@ -27,7 +27,7 @@ const hostVolumeSchema = v.object({
 const bindingSchema = v.object({
   /** Gives the volumes a new name, because the data of a deleted claim may still exist. */
   generation: v.optional(v.number()),
-  /** The deployments whose own replicated volumes have the data, as in 0.3.0. */
+  /** The deployments whose own replicated volumes have the data. Other replicated claims have a holder. */
   owners: v.optional(v.array(v.string())),
   hostVolumes: v.optional(v.array(hostVolumeSchema)),
   /** For a claim that comes from a claim template. */

@@ -25,7 +25,7 @@ export async function listVolumes(client: MusterClient, namespace: string): Prom
 
 /** The claim has no data, or it is not certain which data is the claim's. */
 const noData = "none";
-/** The data is on a machine of 0.4.0, which reports no identity. */
+/** The data's identity is unknown, because its node reported none. */
 const unidentified = "unknown";
 
 /** Returns the value for the claim's binding, or undefined while its data may exist but is not listed. */

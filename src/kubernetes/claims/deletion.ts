@@ -149,7 +149,7 @@ export class ClaimDeletion {
     const untilMs = performance.now() + (waitsForPods ? stopWaitMs : 0);
     const marked = () => objectsOf(this.#snapshot).filter((one) => this.#isMarked(one));
     await this.recordIdleData();
-    // The data's machine was down at the time of the mark, or 0.4.0 has set the mark.
+    // The data's machine was down at the time of the mark, or the mark was stored without an identity.
     for (const claim of marked())
       if (bindingOf(claim).identity === undefined) await this.#storeIdentity(claim);
     for (const claim of marked()) {

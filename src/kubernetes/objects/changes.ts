@@ -16,6 +16,7 @@ import { canonicalJson, documentKeyOf, formatRecord, specOf } from "./records.ts
 import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
 import type { ObjectRecord } from "./stored-object.ts";
 import { compatibilityOf } from "./compatibility.ts";
+import { keptSpecsOf, outdatedBy } from "./kept-specs.ts";
 import { isLeftAlone, sourceFields } from "./operator-workloads.ts";
 import { withJobSettings } from "./job-settings.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
@@ -75,7 +76,10 @@ export function planChanges(
   diagnostics.push(...(bindings?.diagnostics ?? []));
   const bound = snapshot.objects.filter(({ object }) => bindings?.changed.has(idOf(keyOf(object))));
   for (const sent of [...bound, ...put]) {
-    const record = completed(sent, snapshot.get(keyOf(sent.object)), context, diagnostics);
+    const record = {
+      ...completed(sent, snapshot.get(keyOf(sent.object)), context, diagnostics),
+      outdates: outdatedBy(sent.object, snapshot),
+    };
     for (const map of [records, written]) map.set(idOf(keyOf(sent.object)), record);
   }
   const replaced = [...remove, ...put.map(({ object }) => keyOf(object))].flatMap(
@@ -86,7 +90,10 @@ export function planChanges(
     ...records.values().map(({ object }) => object),
     ...context.clusterObjects.filter((object) => !records.has(idOf(keyOf(object)))),
   ];
-  const compatibility = compatibilityOf(snapshot, objects, context);
+  const compatibility = {
+    ...compatibilityOf(snapshot, objects, context),
+    kept: keptSpecsOf(snapshot, [...records.values()]),
+  };
   const isAlone = put.length === 1 && replaced.length === 0;
   const input = {
     objects,

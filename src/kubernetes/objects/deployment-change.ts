@@ -8,15 +8,12 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { KubernetesObject, ObjectKey } from "../object.ts";
 import type { TranslatedWorkload } from "../translate/translation.ts";
-import { canonicalJson, formatRecord, lacksReplicaCount, objectInDeployment, specOf } from "./records.ts";
+import { formatRecord, isSameRun, lacksReplicaCount, objectInDeployment, specOf } from "./records.ts";
 import type { NamespaceSnapshot } from "./snapshot.ts";
-import type { ObjectRecord, StoredObject } from "./stored-object.ts";
-import { hookAnnotation } from "../files/skipped.ts";
-import { withDefaults } from "../schema/defaults.ts";
-import { translationOf } from "./compatibility.ts";
+import type { StoredObject } from "./stored-object.ts";
+import { currentTranslation } from "./kept-specs.ts";
 import { withCurrentSets } from "../../model/storage/config-set.ts";
 import { withOwnConfigs } from "../../model/storage/own-config.ts";
-import { valueAt } from "../schema/json.ts";
 import { firstUpdatedSlot } from "../../model/deployment/update-policy.ts";
 
 export interface DeploymentChange {
@@ -48,7 +45,7 @@ export function deploymentChangeOf(
   const isFinal =
     started !== undefined &&
     current !== undefined &&
-    isSameRun(current, { object }) &&
+    isSameRun(current.object, object) &&
     !awaitsToken(before, workload.spec);
   const missing = isFinal ? [] : [...workload.missing, ...awaitedData];
   const isHeld = started === undefined && missing.length > 0;
@@ -62,7 +59,7 @@ export function deploymentChangeOf(
     ownDigest,
     ...omitUndefined({
       managers,
-      translation: keepsTemplate ? current?.translation : translationOf(workload),
+      translation: keepsTemplate || workload.isKept ? current?.translation : currentTranslation,
     }),
     ...(missing.length > 0 ? { missing } : {}),
     ...(isHeld ? { isHeld } : {}),
@@ -113,17 +110,6 @@ function awaitsToken(before: DeploymentView | undefined, { template }: Deploymen
   return before.spec.job === undefined
     ? before.replicas.some(({ phase }) => phase !== "completed")
     : before.job?.working !== undefined;
-}
-
-/** Returns whether the workload runs to completion with an unchanged pod. A new template would run it again. */
-function isSameRun({ object: before }: ObjectRecord, { object: after }: ObjectRecord): boolean {
-  // `muster apply` may change the pod of a Helm hook or of an expired Job, which then runs again.
-  const part = after.metadata.annotations?.[hookAnnotation] === undefined ? ["spec"] : [];
-  const podOf = (job: KubernetesObject): unknown => valueAt(withDefaults(job), "spec", "template", ...part);
-  if (after.kind === "Job") return Bun.deepEquals(podOf(before), podOf(after));
-  const { restartPolicy = "Always" } = specOf(after);
-  const runsOnce = after.kind === "Pod" && restartPolicy !== "Always";
-  return runsOnce && canonicalJson(before["spec"]) === canonicalJson(after["spec"]);
 }
 
 /** Returns `running` with the current files, variables and logins, which are outside its template hash. */

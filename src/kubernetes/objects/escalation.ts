@@ -34,7 +34,7 @@ export function escalationErrors(
 ): readonly Diagnostic[] {
   // The agent checks the permissions of other writers.
   const message =
-    sealedError(workload) ??
+    sealedError(change, workload) ??
     newWriterError(change, workload, surroundings) ??
     (surroundings.context.isOperator
       ? (workloadError(change, workload, surroundings) ??
@@ -47,8 +47,10 @@ export function escalationErrors(
 }
 
 /** For an operator, the agent would decrypt a value that was sealed for any other deployment. */
-function sealedError({ spec }: TranslatedWorkload): string | undefined {
-  return spec.template.ownConfigs?.some(({ secret, content }) => secret && isSealed(content))
+function sealedError({ before }: DeploymentChange, { spec, isKept }: TranslatedWorkload): string | undefined {
+  // A kept template still has the sealed values of a Secret that is missing.
+  const stored = new Set(isKept ? before?.spec.template.ownConfigs : []);
+  return spec.template.ownConfigs?.some((one) => one.secret && isSealed(one.content) && !stored.has(one))
     ? "one of its Secrets has a value that Muster has sealed; put the plain value into the Secret"
     : undefined;
 }

@@ -5,6 +5,9 @@ import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DocumentKey, DocumentSpec } from "../../model/storage/document.ts";
 import { idOf, keyOf, type KubernetesObject, type ObjectKey } from "../object.ts";
 import { isWorkload, resourceOf } from "../resources.ts";
+import { hookAnnotation } from "../files/skipped.ts";
+import { withDefaults } from "../schema/defaults.ts";
+import { valueAt } from "../schema/json.ts";
 import { validateObject } from "../schema/validate.ts";
 import { isMap } from "../../model/is-map.ts";
 import type { ObjectRecord, StoredObject } from "./stored-object.ts";
@@ -39,6 +42,24 @@ export function podSpecPath({ kind }: Pick<ObjectKey, "kind">): readonly string[
   return ["spec", ...(kind === "CronJob" ? ["jobTemplate", "spec"] : []), "template", "spec"];
 }
 
+/** Returns whether two forms of a workload agree in the part whose change replaces its pods. */
+export function hasSamePod(before: KubernetesObject, after: KubernetesObject): boolean {
+  const path = after.kind === "Pod" ? ["spec"] : podSpecPath(after).slice(0, -1);
+  const podOf = (workload: KubernetesObject): unknown => valueAt(withDefaults(workload), ...path);
+  return before === after || Bun.deepEquals(podOf(before), podOf(after));
+}
+
+/** Returns whether the workload runs to completion with an unchanged pod. A new template would run it again. */
+export function isSameRun(before: KubernetesObject, after: KubernetesObject): boolean {
+  // `muster apply` may change the pod of a Helm hook or of an expired Job, which then runs again.
+  const part = after.metadata.annotations?.[hookAnnotation] === undefined ? ["spec"] : [];
+  const podOf = (job: KubernetesObject): unknown => valueAt(withDefaults(job), "spec", "template", ...part);
+  if (after.kind === "Job") return Bun.deepEquals(podOf(before), podOf(after));
+  const { restartPolicy = "Always" } = specOf(after);
+  const runsOnce = after.kind === "Pod" && restartPolicy !== "Always";
+  return runsOnce && canonicalJson(before["spec"]) === canonicalJson(after["spec"]);
+}
+
 export function revisionOf(object: KubernetesObject): number {
   return Number(Bun.hash.xxHash64(canonicalJson(object)) % 1_000_000n);
 }
@@ -50,10 +71,21 @@ export function formatRecord({
   isHeld,
   isPaused,
   translation,
+  outdates,
   sources,
   ownDigest,
 }: ObjectRecord): string {
-  return canonicalJson({ object, managers, missing, isHeld, isPaused, translation, sources, ownDigest });
+  return canonicalJson({
+    object,
+    managers,
+    missing,
+    isHeld,
+    isPaused,
+    translation,
+    outdates,
+    sources,
+    ownDigest,
+  });
 }
 
 const recordSchema = v.pipe(
@@ -66,6 +98,7 @@ const recordSchema = v.pipe(
     isHeld: v.exactOptional(v.literal(true)),
     isPaused: v.exactOptional(v.literal(true)),
     translation: v.exactOptional(v.number()),
+    outdates: v.exactOptional(v.array(v.string())),
     sources: v.exactOptional(v.array(v.string())),
     ownDigest: v.exactOptional(v.string()),
   }),

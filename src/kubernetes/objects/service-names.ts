@@ -19,7 +19,7 @@ export function documentAliasOf(object: KubernetesObject): string | undefined {
   return `${object.metadata.name}${target}`;
 }
 
-/** Adds the aliases to documents that 0.3.0 wrote. An editor's write would mark an operator's document. */
+/** Adds the aliases to the documents of Services that were stored without one. An editor's write would mark an operator's document. */
 export async function addMissingAliases(
   client: MusterClient,
   snapshot: NamespaceSnapshot,

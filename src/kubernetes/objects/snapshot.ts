@@ -12,7 +12,6 @@ import { idOf, keyOf, type KubernetesObject, type ObjectKey } from "../object.ts
 import { isWorkload } from "../resources.ts";
 import { objectInDeployment, objectInDocument, objectKeyOf, specOf } from "./records.ts";
 import type { StoredObject } from "./stored-object.ts";
-import { isBehind, serviceLinksSince } from "../../model/fleet/protocol.ts";
 import { refuseOutdatedFleet } from "../../client/queries/outdated-fleet.ts";
 import { addHiddenPorts } from "./hidden-ports.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
@@ -167,8 +166,6 @@ export interface ChangeContext {
   /** Names and patterns. Read only if a CronJob is being written. */
   readonly namespacesWithQuota?: readonly string[] | undefined;
   readonly hasPartialViews?: boolean;
-  /** Whether a machine runs 0.4.0, whose add-ons would undo a newer translation. */
-  readonly isFleetBehind?: boolean;
   readonly nowMs: number;
   readonly newUid: () => string;
   /** The published ports, such as `80/tcp`. `planChanges` adds the ports that it assigns. */
@@ -183,7 +180,7 @@ export async function readChangeContext(
 ): Promise<ChangeContext> {
   const all = objects.some(isPublishedService) ? await client.deployments(undefined) : [];
   const ports = all.filter(isKnown).flatMap(({ spec }) => claimedPlaces(allPortsOf(spec)));
-  const [{ role }, { view }, nodes] = await Promise.all([
+  const [{ role }, { view }] = await Promise.all([
     client.self(),
     client.status(),
     refuseOutdatedFleet(client),
@@ -199,9 +196,6 @@ export async function readChangeContext(
     isOperator: role === "operator",
     namespacesWithQuota: namespaces?.flatMap(({ name, quota }) => (quota ? name : [])),
     hasPartialViews: view !== undefined,
-    isFleetBehind: [...nodes.filter(({ status }) => status !== "left"), ...(view ? [view] : [])].some(
-      ({ protocol }) => isBehind(protocol ?? Infinity, serviceLinksSince),
-    ),
     nowMs: Date.now(),
     newUid: () => crypto.randomUUID(),
     takenPorts,

@@ -13,8 +13,10 @@ export interface ObjectRecord {
   readonly isHeld?: true;
   /** The workload has asked to pause its updates. */
   readonly isPaused?: true;
-  /** The version of the translation that produced the template. Absent for that of 0.3.0. */
+  /** The version of the translation that produced the template. Absent for the first version. */
   readonly translation?: number;
+  /** For a ConfigMap or Secret: the workloads whose kept template cannot follow a change of this object. */
+  readonly outdates?: readonly string[] | undefined;
   /** For an operator-only workload: the documents that it uses, which the agent protects from editors. */
   readonly sources?: readonly string[] | undefined;
   /** For an operator-only workload: a digest of the spec that it would have without the other workloads. */

@@ -10,13 +10,13 @@ import * as v from "valibot";
 export const podApiName = leaseStoreName;
 
 export interface PodCredentials {
-  /** The server's certificate and then its CA's, in one field because 0.4.0 both serves and distributes it. */
+  /** The server's certificate and then its CA's, or only a self-signed certificate. */
   readonly certificate: string;
   readonly editorKey: string;
   readonly operatorKey?: string;
 }
 
-/** Returns the pods' `ca.crt`. For credentials that 0.4.0 created, that is the server's self-signed certificate. */
+/** Returns the pods' `ca.crt`. For credentials without a CA, that is the server's self-signed certificate. */
 export function caOf({ certificate }: PodCredentials): string {
   return certificate.slice(certificate.lastIndexOf("-----BEGIN"));
 }

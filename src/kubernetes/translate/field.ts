@@ -68,7 +68,7 @@ export class Field<T = unknown> {
     return this.report("error", message);
   }
 
-  /** Refuses a value that 0.3.0 accepted, unless the value is already stored. The translation continues. */
+  /** Refuses a value, unless an earlier release has already stored it. The translation continues. */
   harmful(message: string): undefined {
     this.diagnostics.push({
       severity: "warning",

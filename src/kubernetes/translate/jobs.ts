@@ -12,7 +12,7 @@ const secondsMax = jobDurationMsMax / 1000;
 /** A finished Job stays at least this long, so that a waiting client sees its result. */
 const ttlSecondsMin = 5;
 
-export function jobFields({ kind, root, spec, pod, hasLegacyPods }: Workload): DraftMap {
+export function jobFields({ kind, root, spec, pod }: Workload): DraftMap {
   const job = spec.as<JobSpec>();
   const cron = root.as<CronJob>().get("spec");
   const retries = job
@@ -31,19 +31,6 @@ export function jobFields({ kind, root, spec, pod, hasLegacyPods }: Workload): D
   });
   const isHalted = job.get("suspend").value === true || parallelism.value === 0;
   const isSuspended = isHalted || cron.get("suspend").value === true;
-  const common = {
-    tries: atMost(retries, triesMax - 1).map((count) => count + 1),
-    completions,
-    parallel: atMost(parallel, parallelMax),
-    timeLimit: atMost((ofPod.value ?? Infinity) < (ofJob.value ?? Infinity) ? ofPod : ofJob, secondsMax),
-    schedule: cron.get("schedule").map((schedule) => schedule.replaceAll("?", "*")),
-    timeZone: cron.get("timeZone"),
-    overlap,
-    startWithin: atMost(cron.get("startingDeadlineSeconds"), secondsMax).map((seconds) => seconds || 1),
-  };
-  // A Job of 0.3.0 must not expire, because the next apply would run it again.
-  if (kind === "Job" && hasLegacyPods) return { replicas: isSuspended ? 0 : 1, job: job.with(common) };
-
   const [count, atOnce] = [completions.value ?? 1, Math.min(parallel.value ?? 1, parallelMax)];
   const isIndexed = job.get("completionMode").value === "Indexed";
   const isPerIndex = job.get("backoffLimitPerIndex").isSet;
@@ -57,8 +44,13 @@ export function jobFields({ kind, root, spec, pod, hasLegacyPods }: Workload): D
   return {
     replicas: 1,
     job: job.with({
-      ...common,
-      schedule: common.schedule.map(withKubernetesDays),
+      tries: atMost(retries, triesMax - 1).map((limit) => limit + 1),
+      completions,
+      parallel: atMost(parallel, parallelMax),
+      schedule: cron.get("schedule").map((schedule) => withKubernetesDays(schedule.replaceAll("?", "*"))),
+      timeZone: cron.get("timeZone"),
+      overlap,
+      startWithin: atMost(cron.get("startingDeadlineSeconds"), secondsMax).map((seconds) => seconds || 1),
       paused: isSuspended,
       concurrentRuns: overlap.value === "wait" ? concurrentRunsMax : undefined,
       backoff: "10s",

@@ -43,7 +43,6 @@ export class ObjectIndex {
   readonly running: NonNullable<Compatibility["running"]>;
   readonly finished: ReadonlySet<string>;
   readonly failed: ReadonlySet<string>;
-  readonly isFleetBehind: boolean;
   /** The number of keys that workloads have imported from whole ConfigMaps and Secrets so far. */
   importedKeys = 0;
   private readonly rbacObjects: readonly KubernetesObject[];
@@ -62,7 +61,6 @@ export class ObjectIndex {
   ) {
     this.finished = compatibility?.finished ?? new Set();
     this.failed = compatibility?.failed ?? new Set();
-    this.isFleetBehind = compatibility?.isFleetBehind === true;
     this.running = compatibility?.running ?? new Map();
     this.roots = objects
       .map((object) => rootOf(object, diagnostics))

@@ -45,7 +45,7 @@ function ordinalsOf({ kind, spec }: Workload): Draft {
 
 /** Returns a rollout whose fields are the members of `update`. */
 function strategyOf(workload: Workload): Rollout {
-  const { kind, spec, hasLegacyPods } = workload;
+  const { kind, spec, kept } = workload;
   if (kind === "Pod") return { fields: { order: "stop-first" } };
   if (kind === "Deployment") {
     const strategy = spec.as<DeploymentSpec>().get("strategy");
@@ -63,8 +63,8 @@ function strategyOf(workload: Workload): Rollout {
     return { fields: { ...oneAtATime, strategy: "manual" } };
   if (kind === "DaemonSet") return rollingUpdateOf(workload, update.as());
   const partition = update.get("partition").map((value) => Math.min(value, replicasMax) || undefined);
-  // 0.3.0 paused such an update. Continuing it would restart pods because of an upgrade of Muster.
-  if (hasLegacyPods && partition.isSet) return { fields: oneAtATime, isPaused: true };
+  // Such an update was stored as paused. Continuing it would restart pods because of an upgrade of Muster.
+  if (kept?.isUnversioned && partition.isSet) return { fields: oneAtATime, isPaused: true };
   return {
     fields: {
       order: "stop-first",

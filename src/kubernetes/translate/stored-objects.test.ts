@@ -1,4 +1,4 @@
-/** An object that 0.3.0 stored must not block its workload, even if an option that it ignored cannot be applied. */
+/** An object that an earlier release stored must not block its workload, even if an option that it ignored cannot be applied. */
 import { expect, test } from "bun:test";
 import type { KubernetesObject } from "../object.ts";
 import { object, placesOf, service, workload } from "./testing/objects.ts";
@@ -6,7 +6,7 @@ import { ingress } from "./testing/routes.ts";
 import { translate } from "./translate.ts";
 
 function storedSpecOf(...objects: readonly KubernetesObject[]) {
-  const compatibility = { legacyPods: new Set(["web"]), isStored: () => true };
+  const compatibility = { isStored: () => true };
   const { workloads, diagnostics } = translate({ objects, compatibility });
   expect(diagnostics.filter(({ severity }) => severity === "error")).toEqual([]);
   return workloads[0]?.spec;

@@ -32,9 +32,11 @@ test("defaults, the order of objects and the order of keys have no effect", () =
 test.each(shop.map((one) => [formatKey(keyOf(one)), one] as const))(
   "adding or deleting %s covers every spec that it changes",
   (_name, one) => {
-    // Only the reconciliation updates the variables of a Service that a pod does not mention.
-    const olderPods = new Set(one.kind === "Service" ? shop.map(({ metadata }) => metadata.name) : []);
-    const compatibility = { olderPods, legacyPods: new Set<string>(), isStored: () => false };
+    // Only the reconciliation updates the variables of a Service that a pod does not mention, and a kept template has none.
+    const keptSpecs = whole.workloads.map(
+      ({ spec }) => [spec.name, { spec, isUnversioned: false, runsOnce: true, hasOldValues: false }] as const,
+    );
+    const compatibility = { kept: new Map(one.kind === "Service" ? keptSpecs : []), isStored: () => false };
     const others = shop.filter((other) => other !== one);
     const all = translate({ objects: shop, compatibility });
     const without = translate({ objects: others, compatibility });

@@ -10,6 +10,7 @@ import { scalingOf, translateAutoscalers, type Autoscaler } from "./autoscalers.
 import { affectedBy, dependentsOf } from "./dependencies.ts";
 import { parseDraft, type Draft } from "./draft.ts";
 import { jobFields } from "./jobs.ts";
+import { isOutdated, withKeptTemplate, withoutRefusedField } from "./kept-template.ts";
 import { Budget, selectsTooMany } from "./limits.ts";
 import { reportUnconverted, verifyingWorkloadsOf } from "./network/guards.ts";
 import { allRoutesOf, translateHosts, type Host } from "./network/hosts.ts";
@@ -43,9 +44,20 @@ interface Context extends Services {
   readonly policies: MultiMap<Workload, Policy>;
   readonly budgets: ReadonlyMap<Workload, Field<Draft>>;
   readonly autoscalers: MultiMap<Workload, Autoscaler>;
+  /** Collects the names of the workloads whose kept template is outdated. */
+  readonly outdated: Set<string>;
 }
 
 export function translate(input: TranslationInput): Translation {
+  return translateReduced(input, input, []);
+}
+
+/** `input` is `sent` without the fields that only an earlier translation accepted. `refusals` are their errors. */
+function translateReduced(
+  sent: TranslationInput,
+  input: TranslationInput,
+  refusals: readonly Diagnostic[],
+): Translation {
   const { objects, changed, compatibility } = input;
   const diagnostics: Diagnostic[] = [];
   const index = new ObjectIndex(objects, diagnostics, compatibility);
@@ -59,6 +71,7 @@ export function translate(input: TranslationInput): Translation {
     policies: translatePolicies(index),
     budgets: translateBudgets(index),
     autoscalers: translateAutoscalers(index),
+    outdated: new Set(),
   };
   reportUnconverted(allRoutesOf(index), index, input);
   checkEgress(index);
@@ -83,6 +96,25 @@ export function translate(input: TranslationInput): Translation {
     if (!budget.spend(workload, translated)) break;
     if (translated !== undefined && !blocked.has(workload)) workloads.push(translated);
   }
+  if (compatibility !== undefined && context.outdated.size > 0) {
+    const kept = new Map(compatibility.kept?.entries().filter(([name]) => !context.outdated.has(name)));
+    return translate({ ...sent, compatibility: { ...compatibility, kept } });
+  }
+  const errors = diagnostics.filter(isError);
+  for (const workload of errors.length === 0 ? [] : affected) {
+    const reduced = withoutRefusedField(workload, objects, errors);
+    if (reduced !== undefined)
+      return translateReduced(sent, { ...input, objects: reduced.objects }, [...refusals, reduced.error]);
+  }
+  const omitted = refusals.map((one): Diagnostic =>
+    workloads.some(({ key }) => idOf(key) === idOf(one.object))
+      ? {
+          ...one,
+          severity: "warning",
+          message: `${one.message}; the pods keep running, but a new pod template with this value is refused`,
+        }
+      : one,
+  );
   const coveredKeys = new Set(covered.map(({ object }) => object));
   const relevant = diagnostics.filter(({ severity, object }) =>
     severity === "note" ? written.has(idOf(object)) : coveredKeys.has(object),
@@ -90,7 +122,7 @@ export function translate(input: TranslationInput): Translation {
   const rated = relevant.map((one): Diagnostic =>
     one.isHarmful && !compatibility?.isStored(one) ? { ...one, severity: "error" } : one,
   );
-  return { workloads, diagnostics: withoutRepeats(rated) };
+  return { workloads, diagnostics: withoutRepeats([...omitted, ...rated]) };
 }
 
 function isError({ severity }: Diagnostic): boolean {
@@ -116,17 +148,13 @@ function translateWorkload(
   isOperatorOnly = false,
 ): TranslatedWorkload | undefined {
   const { index, diagnostics } = context;
-  const { root, namespace, pod } = workload;
+  const { root, namespace, pod, kept } = workload;
   const start = diagnostics.length;
   const hasFailed = (): boolean => diagnostics.slice(start).some(isError);
   const name = root.as<KubernetesObject>().get("metadata").get("name");
-  if (workload.hasLegacyPods && workload.kind !== "Job")
+  if (kept !== undefined && !kept.runsOnce)
     name.note(
-      "the pods behave as in Muster 0.3.0 until their template changes, as with kubectl rollout restart",
-    );
-  else if (workload.hasOlderPods && workload.kind !== "Job")
-    name.note(
-      "as in Muster 0.4.0, the pods get only the Service variables that they mention, and no hostPath type is checked, until all machines are upgraded and the pod template changes",
+      "the pods keep the behavior of an earlier release of Muster until their template changes, as with kubectl rollout restart",
     );
   const other = index.workloadsNamed(workload.name).find((one) => one !== workload);
   if (other !== undefined)
@@ -163,8 +191,13 @@ function translateWorkload(
     configSets: references.sets.size === 0 ? undefined : pod.with(Object.fromEntries(references.sets)),
     configs: references.configs.size === 0 ? undefined : pod.with(Object.fromEntries(references.configs)),
   });
-  const spec = hasFailed() ? undefined : parseDraft(draft, namespace);
-  if (spec === undefined || hasFailed()) return undefined;
+  const wanted = hasFailed() ? undefined : parseDraft(draft, namespace);
+  if (wanted === undefined || hasFailed()) return undefined;
+  const missing = [...references.missing, ...claims.awaited.runs].sort();
+  const isComplete = missing.length + claims.awaited.claims.size === 0;
+  if (kept !== undefined && isComplete && isOutdated(kept, wanted.template))
+    context.outdated.add(workload.name);
+  const spec = kept === undefined ? wanted : withKeptTemplate(wanted, kept, references.contents);
   // Only the finished spec shows whether the workload is operator-only.
   const dependsOnRole =
     workload.hasToken || references.sets.size > 0 || hosts.some((one) => one.isPlaceholder);
@@ -188,14 +221,13 @@ function translateWorkload(
   return {
     key: root.object,
     spec: overlaps ? { ...spec, update: { ...spec.update, order: "start-first" } } : spec,
-    missing: [...references.missing, ...claims.awaited.runs].sort(),
+    missing,
     awaitedData: [...claims.awaited.claims.values()],
     dataMoves: claims.awaited.moves,
     awaitsRun: claims.awaited.runs.size > 0,
     isPaused: rollout.isPaused === true,
     hasDeletedClaim: claims.all.some((claim) => claims.isGone(claim)),
     hasHostVolume: claims.hasHostVolume,
-    hasLegacyPods: workload.hasLegacyPods,
-    hasOlderPods: workload.hasOlderPods,
+    isKept: kept !== undefined,
   };
 }

@@ -4,16 +4,24 @@ import type { DataMove } from "../claims/binding.ts";
 import type { PodCredentials } from "../pod-api/tokens.ts";
 import type { Diagnostic, KubernetesObject, ObjectKey } from "../object.ts";
 
-/** The parts of a namespace that are translated as in an earlier release. */
+/** The deployment of a workload whose template is from an earlier translation, and whose pod template is unchanged. */
+export interface KeptSpec {
+  readonly spec: DeploymentSpec;
+  /** The record has no `translation`. The template then publishes the ports of Services, and a Job never expires. */
+  readonly isUnversioned: boolean;
+  /** Whether a new template would run the workload again. */
+  readonly runsOnce: boolean;
+  /** Whether a ConfigMap or Secret has changed in a way that needs a new template. */
+  readonly hasOldValues: boolean;
+}
+
+/** The facts about the fleet and the namespace's deployments that a translation depends on. */
 export interface Compatibility {
   readonly podApi?: PodApi;
   /** With partial views, only a template can publish a port. */
   readonly hasPartialViews?: boolean | undefined;
-  /** The workloads, by name, whose replicas would be replaced if their unchanged pods were translated again. */
-  readonly legacyPods: ReadonlySet<string>;
-  /** The workloads that are translated as in 0.4.0, for the same reason or because a machine runs that release. */
-  readonly olderPods?: ReadonlySet<string>;
-  readonly isFleetBehind?: boolean | undefined;
+  /** By the name of the workload. */
+  readonly kept?: ReadonlyMap<string, KeptSpec>;
   /** The present specs by name, which show where the data of claims is. */
   readonly running?: ReadonlyMap<string, DeploymentSpec>;
   /** The unchanged Jobs and Pods that have ended. */
@@ -57,8 +65,8 @@ export interface TranslatedWorkload {
   readonly awaitsRun: boolean;
   /** Whether an update to this spec starts paused. */
   readonly isPaused: boolean;
-  readonly hasLegacyPods: boolean;
-  readonly hasOlderPods: boolean;
+  /** Whether `spec` has the stored template of an earlier translation. */
+  readonly isKept: boolean;
   /** Whether one of the missing objects is a claim that is being deleted. */
   readonly hasDeletedClaim: boolean;
   /** Whether a claim is bound to a PersistentVolume, which is a path on the host. */

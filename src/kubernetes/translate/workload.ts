@@ -3,7 +3,7 @@ import type { CronJob } from "kubernetes-types/batch/v1";
 import type { Container, PodSpec, PodTemplateSpec } from "kubernetes-types/core/v1";
 import type { LabelSelector } from "kubernetes-types/meta/v1";
 import type { Field } from "./field.ts";
-import type { Compatibility } from "./translation.ts";
+import type { Compatibility, KeptSpec } from "./translation.ts";
 import { linkedServicesOf } from "./pod/service-variables.ts";
 
 interface ControllerSpec {
@@ -26,10 +26,8 @@ export interface Workload {
   readonly isJob: boolean;
   /** Whether the pods get a token and the address of the API. */
   readonly hasToken?: boolean;
-  /** The template must have the hash that 0.3.0 gave it. */
-  readonly hasLegacyPods: boolean;
-  /** The template must have the hash that 0.4.0 or 0.3.0 gave it. */
-  readonly hasOlderPods: boolean;
+  /** Set if the workload keeps its stored template. */
+  readonly kept: KeptSpec | undefined;
 }
 
 export const podNameLabel = "statefulset.kubernetes.io/pod-name";
@@ -62,8 +60,7 @@ export function workloadOf(root: Field, compatibility?: Compatibility): Workload
     labels: metadataMap(labels.with({ ...jobLabels, ...labels.value })),
     annotations: metadataMap(template.get("metadata").get("annotations")),
     isJob: kind === "Job" || kind === "CronJob",
-    hasLegacyPods: compatibility?.legacyPods.has(name) === true,
-    hasOlderPods: [compatibility?.legacyPods, compatibility?.olderPods].some((names) => names?.has(name)),
+    kept: compatibility?.kept?.get(name),
   };
 }
 

@@ -101,7 +101,6 @@ function awaitingTokens(
   const podApi = { ...podApiOf(snapshot, objects), credentials };
   const { workloads } = new ObjectIndex(objects, [], {
     podApi,
-    legacyPods: new Set(),
     isStored: () => true,
   });
   return new Set(

@@ -151,7 +151,6 @@ test.each<[string, string, string[], string[]]>([
   const { diagnostics } = translate({
     objects: [...app, proxy, sso, sent],
     compatibility: {
-      legacyPods: new Set(),
       isStored: ({ path }) => Bun.deepEquals(fieldAt(stored, path), fieldAt(sent, path)),
     },
   });

@@ -1,4 +1,4 @@
-/** Keeps the options that 0.3.0 ignored from pushing a stored Ingress over the size limit of `hosts`. */
+/** Keeps optional annotations from pushing a stored Ingress over the size limit of `hosts`. */
 import type { Ingress } from "kubernetes-types/networking/v1";
 import * as v from "valibot";
 import { hostsForm } from "../../../manifest/schemas/hosts-schema.ts";

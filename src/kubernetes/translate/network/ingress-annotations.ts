@@ -23,7 +23,7 @@ const toolPattern = /^(kubectl\.kubernetes\.io|(meta\.)?helm\.sh|argocd\.argopro
 /** Annotations that may protect the backend, or that change which requests it receives. */
 const refusedPattern =
   /rewrite|modsecurity|waf|(deny|black|block|allow|white)-?list|inbound-cidrs|strip-path|^(permanent|temporal)-redirect$|tls\.options/;
-/** More such annotations, which 0.3.0 accepted. */
+/** More such annotations, which a stored Ingress may have. */
 const harmfulPattern =
   /^limit-|rate-?limit|^(app-root|server-alias(-regex)?|from-to-www-redirect|upstream-hash-by|custom-headers|proxy-ssl-(secret|verify)|proxy-(cookie|redirect)-.*|(ssl|grpc)-services|server-(ssl|proto)|secure-backends|request-redirect|backend-path-prefix|use-private-ip|security-groups|methods|(actions|conditions)\.(?!ssl-redirect$).*|(request|response)-set-header|cors-enable)$/;
 /** Annotations that `addNewerOptions` reads. */
@@ -38,7 +38,7 @@ type Annotations = ReadonlyMap<string, Field<string>>;
 const isTrue = (field?: Field<string>): boolean => /^(1|t|true)$/i.test(field?.value ?? "");
 const isFalse = (field?: Field<string>): boolean => /^(0|f|false)$/i.test(field?.value ?? "");
 
-/** Adds the options that 0.3.0 ignored. A stored Ingress may have invalid values for them. */
+/** Adds the options for which a stored Ingress may have invalid values. */
 function addNewerOptions(options: IngressOptions, annotations: Annotations): void {
   const text = (name: string) => annotations.get(name)?.value;
   const list = (name: string) =>

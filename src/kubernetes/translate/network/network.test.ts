@@ -39,20 +39,6 @@ describe("a Service", () => {
     expect(specOf(job, web, balancer)).toEqual(specOf(job));
   });
 
-  test("leaves a published port in the template of a workload of 0.3.0 when a canary joins", () => {
-    const compatibility = { isStored: () => false, legacyPods: new Set(["web"]) };
-    const objects = [web, service("type: NodePort, ports: [{port: 80, nodePort: 30080}]")];
-    const [alone] = translate({ objects, compatibility }).workloads;
-    const [joining, stable] = translate({ objects: [canary, ...objects], compatibility }).workloads;
-    expect(alone?.spec.template.containers[0]?.ports).toContainEqual({
-      container: 80,
-      published: 30_080,
-      protocol: "tcp",
-    });
-    expect(stable).toEqual(alone);
-    expect(joining?.spec.aliasMaps).toMatchObject([{ ports: [{ published: [30_080] }] }]);
-  });
-
   test("may have a fixed address that no object uses, and session affinity for one pod", () => {
     const fixed = service("clusterIP: 10.96.0.7, sessionAffinity: ClientIP");
     const settings = (address: string) => object("ConfigMap", "settings", `data: {db: "${address}:80"}`);

@@ -19,7 +19,7 @@ export interface PublishedPort {
 export interface Services {
   readonly aliases: MultiMap<Workload, Draft>;
   readonly published: MultiMap<Workload, PublishedPort>;
-  /** The published ports that are part of the template, as in 0.3.0. The aliases publish the others. */
+  /** The published ports that are part of the template. The aliases publish the others. */
   readonly templatePorts: MultiMap<Workload, PublishedPort>;
 }
 
@@ -80,8 +80,10 @@ export function translateServices(index: ObjectIndex, hasPartialViews: boolean):
           .error(
             `selects ${backends.length} workloads, which cannot share a published port with partial views: narrow the selector`,
           );
-      // A workload of 0.3.0 keeps the port in its template when a canary joins.
-      const legacy = backends.find(({ workload }) => workload.hasLegacyPods || hasPartialViews)?.workload;
+      // A kept template still publishes the port when a canary joins.
+      const owner = backends.find(
+        ({ workload }) => workload.kept?.isUnversioned || hasPartialViews,
+      )?.workload;
       const serving = new Set(backends.map(({ workload }) => workload));
       for (const workload of selected) {
         const target = targetOf(port, workload);
@@ -94,8 +96,8 @@ export function translateServices(index: ObjectIndex, hasPartialViews: boolean):
         const numbers = usesHost || !serving.has(workload) ? [] : hostPorts;
         const open = numbers.map((published) => ({ origin, container: target, published, protocol }));
         for (const one of open) services.published.add(workload, one);
-        for (const one of workload === legacy ? open : []) services.templatePorts.add(workload, one);
-        const published = workload === legacy || numbers.length === 0 ? undefined : origin.with(numbers);
+        for (const one of workload === owner ? open : []) services.templatePorts.add(workload, one);
+        const published = workload === owner || numbers.length === 0 ? undefined : origin.with(numbers);
         const fields = { name: port.get("name"), port: port.get("port"), protocol, published };
         ports.add(workload, port.with({ ...fields, target: port.get("targetPort").with(target) }));
       }

@@ -92,7 +92,7 @@ export class MountedClaims {
     const [host, name] = [this.#hostOf(claim), claim.get("metadata").get("name")];
     const ownership = host === undefined || host.type === "local" ? ownershipOf(this.#workload) : {};
     if (host !== undefined)
-      return { bind: name.with(host.path), ...hostPathFieldsOf(host.type, this.#workload), ...ownership };
+      return { bind: name.with(host.path), ...hostPathFieldsOf(host.type), ...ownership };
     const { member } = bindingOf(claim.value);
     if (member !== undefined && !isTemplate(claim) && this.#workload.isJob)
       return {
@@ -322,10 +322,10 @@ function mountsPlain(spec: DeploymentSpec | undefined, volume: string): boolean 
 }
 
 /** Returns the fields of a mount that give its files to the pod's `fsGroup`. */
-export function ownershipOf({ pod, hasLegacyPods }: Workload): DraftMap {
+export function ownershipOf({ pod }: Workload): DraftMap {
   const context = pod.get("securityContext");
   const policy = context.get("fsGroupChangePolicy");
-  if (hasLegacyPods || !context.get("fsGroup").isSet) return {};
+  if (!context.get("fsGroup").isSet) return {};
   return {
     group: context.get("fsGroup"),
     groupChange: choose(policy, {

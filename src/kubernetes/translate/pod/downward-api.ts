@@ -102,5 +102,5 @@ export function resourceValue(
   const divisor = quantityOf(reference.get("divisor"), scale).value || Number(scale);
   if (section === "requests" || amount > 0) return [String(Math.ceil(amount / divisor))];
   const capacity = { cpu: "MILLICPUS", memory: "MEMORY" }[resource] ?? "DISK";
-  return workload.hasLegacyPods ? undefined : [{ variable: `MUSTER_NODE_${capacity}/${divisor}` }];
+  return [{ variable: `MUSTER_NODE_${capacity}/${divisor}` }];
 }

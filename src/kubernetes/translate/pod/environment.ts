@@ -5,8 +5,7 @@
  */
 import type { Container, EnvFromSource, EnvVar, Service } from "kubernetes-types/core/v1";
 import { apiVariablesOf } from "./service-account.ts";
-import { reservedKeys } from "../../../manifest/field-path.ts";
-import { envNamePattern, textLengthMax } from "../../../manifest/values/fields.ts";
+import { textLengthMax } from "../../../manifest/values/fields.ts";
 import type { Draft, DraftMap } from "../draft.ts";
 import { isEmpty, type Field } from "../field.ts";
 import { digestOf } from "../names.ts";
@@ -62,13 +61,11 @@ export class Environment {
     this.container = container;
     this.workload = workload;
     this.references = references;
-    const hasLinks = workload.pod.get("enableServiceLinks").value !== false && !workload.hasLegacyPods;
+    const hasLinks = workload.pod.get("enableServiceLinks").value !== false;
     const linked = hasLinks && container.value !== undefined ? linkedServicesOf(container.value) : [];
     const linksAll = hasServiceLinks(workload);
     const mayReferToLink = linksAll && /\$\(\w+_PORT\)/.test(JSON.stringify(container.value));
-    this.hasImports =
-      mayReferToLink ||
-      (!workload.hasLegacyPods && container.get("envFrom").items().length + linked.length > 0);
+    this.hasImports = mayReferToLink || container.get("envFrom").items().length + linked.length > 0;
     for (const [name, value] of linksAll
       ? linkedVariablesOf(references.index, references.isOperatorOnly)
       : [])
@@ -80,24 +77,21 @@ export class Environment {
     for (const service of linked)
       for (const [name, value] of serviceVariablesOf(
         references.index.get<Service>("Service", service)?.value,
-        workload.hasOlderPods,
+        workload.kept !== undefined,
       ))
         this.define(name, container.with([value]), true);
     for (const source of container.get("envFrom").items()) this.importAll(source);
     for (const variable of container.get("env").items()) {
       const name = variable.get("name").value ?? "";
       const text = this.valueOf(name, variable);
-      const isChangeable = !workload.hasLegacyPods && this.dependsOnOthers(variable, text);
+      const isChangeable = this.dependsOnOthers(variable, text);
       if (isChangeable) this.identity.push(variable.value, this.resolve(variable.get("value"), true));
       this.changeable.set(name, isChangeable);
       const field = text === undefined ? this.variables.get(name) : variable.with(text);
       if (field !== undefined) this.define(name, field, isChangeable);
     }
     const index = completionIndexOf(workload);
-    if (
-      index !== undefined &&
-      !(workload.hasLegacyPods ? this.variables : this.changeable).has("JOB_COMPLETION_INDEX")
-    ) {
+    if (index !== undefined && !this.changeable.has("JOB_COMPLETION_INDEX")) {
       this.variables.set("JOB_COMPLETION_INDEX", container.with(index));
       this.changeable.set("JOB_COMPLETION_INDEX", false);
     }
@@ -227,14 +221,9 @@ export class Environment {
     )) {
       const name = `${prefix}${entry.key}`;
       if (entry.origin.path[0] === "binaryData") continue;
-      if (
-        this.hasImports
-          ? !setVariablePattern.test(name)
-          : !envNamePattern.test(name) || reservedKeys.has(name)
-      )
-        source.warning(`skips ${name}, which is not a valid variable name`);
+      if (!setVariablePattern.test(name)) source.warning(`skips ${name}, which is not a valid variable name`);
       else if (entry.binary === true) source.warning(`skips ${name}, whose value is not text`);
-      else this.define(name, entry.origin.with(this.textOf(name, entry)), this.hasImports);
+      else this.define(name, entry.origin.with(this.textOf(name, entry)), true);
     }
   }
 
@@ -259,7 +248,7 @@ export class Environment {
   private textOf(variable: string, entry: DataEntry): Text {
     return [
       entry.origin.object.kind === "Secret"
-        ? { variable, from: this.references.addConfig(entry, !this.workload.hasLegacyPods) }
+        ? { variable, from: this.references.addConfig(entry, "set") }
         : entry.content,
     ];
   }

@@ -1,6 +1,5 @@
 /** Translates the `type` of a `hostPath`, in a pod or in a PersistentVolume. */
 import type { BindType } from "../../../model/deployment/spec.ts";
-import type { Workload } from "../workload.ts";
 
 interface HostPathFields {
   readonly create?: "directory" | "file" | undefined;
@@ -18,7 +17,6 @@ const hostPathTypes: Readonly<Record<string, HostPathFields>> = {
 };
 
 /** Returns the fields of the bind mount. */
-export function hostPathFieldsOf(type: string | undefined, { hasOlderPods }: Workload): HostPathFields {
-  const { create, bindType } = hostPathTypes[type ?? ""] ?? {};
-  return { create, bindType: hasOlderPods ? undefined : bindType };
+export function hostPathFieldsOf(type: string | undefined): HostPathFields {
+  return hostPathTypes[type ?? ""] ?? {};
 }

@@ -25,7 +25,7 @@ const member = withBinding(filled, { member: { set: "my-db", replica: 0, volume:
 const running = { running: new Map([["my-db", specOf(set(1))]]) };
 
 function errorsOf(objects: readonly KubernetesObject[], fleet: Partial<Compatibility> = {}): string {
-  const compatibility = { legacyPods: new Set<string>(), isStored: () => false, ...fleet };
+  const compatibility = { isStored: () => false, ...fleet };
   const errors = translate({ objects, compatibility }).diagnostics.filter((one) => one.severity === "error");
   return errors.map(({ message }) => message).join("\n");
 }
@@ -40,7 +40,6 @@ test.each<[string, KubernetesObject[], Partial<Compatibility>?]>([
   ["deployment/web mounts it", [set(1), filled, user("Deployment")]],
   ["cronjob/web would always need it", [set(0), filled, user("CronJob")]],
   ["it is operator-only", [set(1, [claim()], { pod: "hostPID: true" }), filled]],
-  ["still runs Muster 0.4.0", [set(1), filled], { isFleetBehind: true }],
 ])("data that cannot move is refused: %s", (reason, objects, fleet = {}) => {
   expect(errorsOf(objects, fleet)).toContain(reason);
 });

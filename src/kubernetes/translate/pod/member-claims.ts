@@ -59,7 +59,6 @@ export function moveObstacle(claim: Claim, index: ObjectIndex): string | undefin
     return "only one of the claim and the claim template has the class replicated";
   if (member !== undefined && isReplicated(claim)) return "the claim is replicated";
   if (running !== undefined && specProblem(running) !== undefined) return operatorOnlyReason;
-  if (index.isFleetBehind) return "a machine still runs Muster 0.4.0";
   return wantsPods(set) && (running?.replicas ?? 0) > 0 ? "it has pods: scale it to 0 first" : undefined;
 }
 

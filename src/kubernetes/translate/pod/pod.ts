@@ -76,18 +76,14 @@ export function podFields(
     containers: main.with(containers),
     initContainers: init.with(initContainers),
     labels: labelsOf(workload),
-    stopTimeout: atMost(
-      pod.get("terminationGracePeriodSeconds"),
-      workload.hasLegacyPods ? 3_600 : stopTimeoutMsMax / 1000,
-    ),
-    timeLimit:
-      workload.kind === "Pod" && !workload.hasLegacyPods ? pod.get("activeDeadlineSeconds") : undefined,
+    stopTimeout: atMost(pod.get("terminationGracePeriodSeconds"), stopTimeoutMsMax / 1000),
+    timeLimit: workload.kind === "Pod" ? pod.get("activeDeadlineSeconds") : undefined,
     runtime: runtimeOf(pod.get("runtimeClassName")),
     sharedMemory: volumes.sharedMemory,
     network: host(pod.get("hostNetwork")),
     pid: host(pod.get("hostPID")),
     shareProcesses: pod.get("shareProcessNamespace"),
-    stopTogether: containers.length > 1 && !workload.hasLegacyPods,
+    stopTogether: containers.length > 1,
     ipc: host(pod.get("hostIPC")),
     sysctls: sysctls.with(
       Object.fromEntries(
@@ -104,10 +100,10 @@ export function podFields(
 }
 
 /** Returns the name of the init container or main container that follows a sidecar. */
-function successorOf(sidecar: Field<Container>, { pod, hasLegacyPods }: Workload): string | undefined {
+function successorOf(sidecar: Field<Container>, { pod }: Workload): string | undefined {
   const all = pod.get("initContainers").items();
   const next = all.slice(Number(sidecar.path.at(-1))).find((container) => !isSidecar(container));
-  return next?.value?.name ?? (hasLegacyPods ? undefined : pod.value?.containers[0]?.name);
+  return next?.value?.name ?? pod.value?.containers[0]?.name;
 }
 
 /** Returns the init containers that are not sidecars. */
@@ -125,9 +121,8 @@ function initContainersOf(pod: Field<PodSpec>): readonly Field<Container>[] {
   });
 }
 
-function exitMessageFileOf(container: Field<Container>, { pod, hasLegacyPods }: Workload): Draft {
+function exitMessageFileOf(container: Field<Container>, { pod }: Workload): Draft {
   const [path, standard] = [container.get("terminationMessagePath"), "/dev/termination-log"];
-  if (hasLegacyPods) return undefined;
   if (!parseTarget(path.value ?? standard).ok || /^\/dev\/(null|std)/.test(path.value ?? ""))
     return path.note("is ignored: use the absolute path of an ordinary file");
   if (["runc", "crun"].includes(pod.get("runtimeClassName").value ?? "runc"))
@@ -162,7 +157,7 @@ function labelsOf(workload: Workload): DraftMap {
 }
 
 /** Returns the fields for the replica's host name and name resolution. */
-function nameFields({ kind, name, root, pod, spec, hasLegacyPods }: Workload): DraftMap {
+function nameFields({ kind, name, root, pod, spec }: Workload): DraftMap {
   const dns = pod.get("dnsConfig");
   const servers = dns.get("nameservers");
   const ownsServers = choose(pod.get("dnsPolicy"), {
@@ -172,7 +167,7 @@ function nameFields({ kind, name, root, pod, spec, hasLegacyPods }: Workload): D
     None: true,
   });
   // Kubernetes lists these servers after the cluster's own, so they answer only while that one is down.
-  const usesServers = ownsServers.value === true || hasLegacyPods;
+  const usesServers = ownsServers.value === true;
   if (!isEmpty(servers.value) && !usesServers)
     servers.note(
       "are not used, because the fleet's name server answers first: to use them, set dnsPolicy: None",

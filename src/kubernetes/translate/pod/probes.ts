@@ -16,7 +16,6 @@ export function lifecycleOf(
   workload: Workload,
   environment: Environment,
 ): DraftMap {
-  const { hasLegacyPods } = workload;
   const portOf: PortResolver = (port) =>
     port.map((value) => {
       if (/^\d+$/.test(String(value))) return value;
@@ -38,10 +37,10 @@ export function lifecycleOf(
     if (overlaps) period.note("is raised to timeoutSeconds, so that checks do not overlap");
     const failures = probe.get("failureThreshold");
     // Longer intervals make up for the checks above the limit.
-    const stretch = hasLegacyPods ? 1 : Math.ceil((failures.value || 1) / thresholdMax);
+    const stretch = Math.ceil((failures.value || 1) / thresholdMax);
     return probe.with({
       exec,
-      http: requestOf(probe.get("httpGet"), portOf, !hasLegacyPods),
+      http: requestOf(probe.get("httpGet"), portOf),
       tcp: portOf(probe.get("tcpSocket").get("port")),
       grpc: grpc.map(() => ({ port: grpc.get("port"), service: grpc.get("service") })),
       initialDelay: probe.get("initialDelaySeconds"),
@@ -51,7 +50,7 @@ export function lifecycleOf(
       timeout,
       successThreshold: probe.get("successThreshold"),
       failureThreshold: atMost(failures, thresholdMax),
-      stopTimeout: hasLegacyPods ? undefined : probe.get("terminationGracePeriodSeconds"),
+      stopTimeout: probe.get("terminationGracePeriodSeconds"),
     });
   }
 
@@ -62,8 +61,7 @@ export function lifecycleOf(
       .get("seconds")
       .map((seconds) => seconds || undefined);
     if (!exec.or(http).or(sleep).isSet) return undefined;
-    const action = hasLegacyPods ? { exec: exec.or(sleep.map((time) => ["sleep", time])) } : { exec, sleep };
-    return hook.with({ ...action, http: requestOf(http, portOf, !hasLegacyPods) });
+    return hook.with({ exec, sleep, http: requestOf(http, portOf) });
   }
 
   const probes = {
@@ -85,14 +83,14 @@ export function lifecycleOf(
   };
 }
 
-function requestOf(request: Field<HTTPGetAction>, portOf: PortResolver, isLikeKubelet: boolean): Draft {
+function requestOf(request: Field<HTTPGetAction>, portOf: PortResolver): Draft {
   if (!request.isSet) return undefined;
   const headers = Map.groupBy(request.get("httpHeaders").items(), (header) => header.get("name").value ?? "");
   // Applications recognise probes by this prefix, for example to skip authentication.
-  if (isLikeKubelet && !headers.keys().some((name) => name.toLowerCase() === "user-agent"))
+  if (!headers.keys().some((name) => name.toLowerCase() === "user-agent"))
     headers.set("User-Agent", [request.with({ name: "User-Agent", value: "kube-probe/1.30" })]);
   return request.with({
-    followRedirects: isLikeKubelet,
+    followRedirects: true,
     port: portOf(request.get("port")),
     path: request.get("path").map((path) =>
       path

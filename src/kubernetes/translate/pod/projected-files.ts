@@ -28,8 +28,8 @@ export function relativePathOf(field: Field<string>): Field<string> {
 }
 
 /** A container with a user namespace can mount a config set only since Linux 6.3, so it gets single files. */
-export function mountsSets({ hasLegacyPods, pod }: Workload): boolean {
-  return !hasLegacyPods && pod.get("hostUsers").value !== false;
+export function mountsSets({ pod }: Workload): boolean {
+  return pod.get("hostUsers").value !== false;
 }
 
 function modeOf(field: Field<number>): number {

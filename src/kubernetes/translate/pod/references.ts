@@ -8,7 +8,7 @@ import { configNameOf, digestOf } from "../names.ts";
 import type { ObjectIndex } from "../object-index.ts";
 import { canonicalJson } from "../../../wire/encoding/digest.ts";
 import { labelOf } from "../../../model/deployment/dns-label.ts";
-import type { SetEntry } from "../../../model/storage/sources.ts";
+import type { OwnConfig, SetEntry } from "../../../model/storage/sources.ts";
 
 export type DataKind = "ConfigMap" | "Secret";
 
@@ -45,6 +45,8 @@ function entryOf(key: string, origin: Field<string>): DataEntry {
 export class References {
   readonly missing = new Set<string>();
   readonly configs = new Map<string, Draft>();
+  /** The current configs, by each name that a kept template may have for them. */
+  readonly contents = new Map<string, OwnConfig>();
   readonly sets = new Map<string, Draft>();
   /** A config that no set uses would be in the template hash, so it is added only with its set. */
   private readonly offered = new Map<string, Draft>();
@@ -90,13 +92,17 @@ export class References {
   }
 
   /** Adds the entry to the workload's configs, and returns a name that does not depend on the content. */
-  addConfig({ key, origin, content, binary }: DataEntry, isForSet = false): string {
+  addConfig({ key, origin, content, binary }: DataEntry, user: "set" | "file"): string {
     const { kind, name } = origin.object;
-    const config = configNameOf(isForSet && this.isOperatorOnly ? `host ${kind}` : kind, name, key);
-    (isForSet ? this.offered : this.configs).set(
-      config,
-      origin.with({ content, binary, secret: kind === "Secret" }),
-    );
+    // A variable in a config set cannot share its config with a file that is part of the version.
+    const config =
+      user === "file"
+        ? configNameOf(kind, name, `${key}/`)
+        : configNameOf(this.isOperatorOnly ? `host ${kind}` : kind, name, key);
+    const value = { content, ...(binary && { binary }), ...(kind === "Secret" && { secret: true as const }) };
+    (user === "set" ? this.offered : this.configs).set(config, origin.with(value));
+    for (const one of [config, configNameOf(kind, name, key)])
+      this.contents.set(one, { name: one, ...value });
     return config;
   }
 

@@ -38,7 +38,7 @@ function shareOf(name: string, container: Field<Container>, workload: Workload) 
     return { limit: resources.get("limits").get(name), request: resources.get("requests").get(name) };
   };
   const [own, pod] = [amountsOf(container), amountsOf(workload.pod)];
-  if (workload.hasLegacyPods || own.limit.isSet || !pod.limit.or(pod.request).isSet) return own;
+  if (own.limit.isSet || !pod.limit.or(pod.request).isSet) return own;
   const all = runningContainers(workload);
   const isFirst = all.find((one) => !amountsOf(one).limit.isSet)?.value === container.value;
   if (isFirst && pod.limit.isSet && all.length > 1) pod.limit.warning("limits each container, not their sum");

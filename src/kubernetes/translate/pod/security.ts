@@ -5,10 +5,7 @@ import type { Draft, DraftMap } from "../draft.ts";
 import { choose, type Field } from "../field.ts";
 import type { Workload } from "../workload.ts";
 
-export function securityOf(
-  container: Field<Container>,
-  { pod, annotations, hasLegacyPods }: Workload,
-): DraftMap {
+export function securityOf(container: Field<Container>, { pod, annotations }: Workload): DraftMap {
   const [own, shared] = [container.get("securityContext"), pod.get("securityContext")];
   const user = own.get("runAsUser").or(shared.get("runAsUser"));
   const group = own.get("runAsGroup").or(shared.get("runAsGroup"));
@@ -20,7 +17,7 @@ export function securityOf(
     policy.harmful("needs runAsUser and runAsGroup: set both, or use Merge");
   // `USER:GROUP` drops the user's groups from the image.
   const hasNoImageGroups = policy.value === "Strict" || pod.get("runtimeClassName").value === "process";
-  const primary = hasLegacyPods || (hasNoImageGroups && user.isSet) ? undefined : group;
+  const primary = hasNoImageGroups && user.isSet ? undefined : group;
   const seccomp = own.get("seccompProfile").get("type").or(shared.get("seccompProfile").get("type"));
   const appArmor = `container.apparmor.security.beta.kubernetes.io/${container.value?.name}`;
   if (annotations.get(appArmor)?.startsWith("localhost/"))
@@ -29,7 +26,7 @@ export function securityOf(
   return {
     user: user.map((id) => (group.isSet && !primary ? `${id}:${group.value}` : id)),
     group: primary,
-    nonRoot: hasLegacyPods || user.isSet ? undefined : nonRoot,
+    nonRoot: user.isSet ? undefined : nonRoot,
     groups: [
       shared.get("fsGroup"),
       ...shared.get("supplementalGroups").items(),

@@ -1,4 +1,4 @@
-import { expect, spyOn, test } from "bun:test";
+import { expect, test } from "bun:test";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -63,7 +63,7 @@ test("too many Services cause warnings, and replace no pod", () => {
   );
 });
 
-test("neither an upgrade nor a new Service replaces a pod, and the next rollout has the new behavior", async () => {
+test("a new Service reaches the variables of a running workload, and replaces no pod", async () => {
   const node = await createMemoryNode();
   const client = new MusterClient(node.socketPath);
   const store = openObjectStore(client, console.error);
@@ -71,25 +71,13 @@ test("neither an upgrade nor a new Service replaces a pod, and the next rollout 
   async function send(...objects: readonly KubernetesObject[]) {
     for (const one of objects) await store.write(keyOf(one), () => ({ object: one }));
     await store.flush("shop");
-    const inspect = (name: string) => client.inspect({ namespace: "shop", name });
-    const [web, host] = [await inspect("web"), await inspect("host")];
-    const mount = mainContainer(host.spec.template).mounts[0];
-    return { hashes: [web.templateHash, host.templateHash], variables: variablesOf(web.spec), mount };
+    const { templateHash, spec } = await client.inspect({ namespace: "shop", name: "web" });
+    return { templateHash, variables: variablesOf(spec) };
   }
-  const pods = (annotations = "") => [
-    workload({ annotations }),
-    workload({ ...onHost, name: "host", annotations }),
-  ];
-  const nodes = (await client.reachableNodes()).map((one) => ({ ...one, protocol: 5 }));
-  const older = spyOn(client, "reachableNodes").mockResolvedValue(nodes);
-  const before = await send(db, ...pods());
-  expect([before.variables, before.mount && "bindType" in before.mount]).toEqual([{}, false]);
-  older.mockRestore();
-  expect(await send(db, ...pods())).toEqual(before);
-  const after = await send(...pods("restarted: now"));
-  expect(after).toMatchObject({ variables: { DB_SERVICE_HOST: "db" }, mount: { bindType: "directory" } });
+  const { templateHash, variables } = await send(db, workload());
+  expect(variables).toMatchObject({ DB_SERVICE_HOST: "db" });
   expect(await send(service("", "cache"))).toMatchObject({
-    hashes: after.hashes,
+    templateHash,
     variables: { CACHE_SERVICE_HOST: "cache" },
   });
 });

@@ -19,8 +19,9 @@ const allVariablesOf = memoized((index: ObjectIndex) =>
     .flatMap(({ object, value }) => (object.name === "kubernetes" ? [] : serviceVariablesOf(value))),
 );
 
-export function hasServiceLinks({ pod, hasOlderPods }: Workload): boolean {
-  return !hasOlderPods && pod.get("enableServiceLinks").value !== false;
+/** A kept template gets no further variables, because a program may read a name such as `REDIS_PORT` as a number. */
+export function hasServiceLinks({ pod, kept }: Workload): boolean {
+  return kept === undefined && pod.get("enableServiceLinks").value !== false;
 }
 
 /** Returns the reason why a workload gets only the variables that it mentions. */

@@ -12,10 +12,10 @@ export function linkedServicesOf({ env = [], ...container }: Container): readonl
     .filter((name) => name !== "kubernetes");
 }
 
-/** The host is the Service's name, because its address differs between nodes. */
+/** The host is the Service's name, because its address differs between nodes. A kept template lacks `NAME_PORT`. */
 export function serviceVariablesOf(
   { metadata, spec }: Service = {},
-  hasOlderPods = false,
+  isKept = false,
 ): readonly (readonly [string, string])[] {
   const { ports = [], clusterIP, type } = spec ?? {};
   if (ports[0] === undefined || clusterIP === "None" || type === "ExternalName") return [];
@@ -24,7 +24,7 @@ export function serviceVariablesOf(
   for (const { name, port, protocol = "TCP" } of ports) {
     const [link, scheme] = [`PORT_${port}_${protocol}`, protocol.toLowerCase()];
     if (name) values[`SERVICE_PORT_${name}`] = port;
-    if (!hasOlderPods) values["PORT"] ??= `${scheme}://${host}:${port}`;
+    if (!isKept) values["PORT"] ??= `${scheme}://${host}:${port}`;
     values[link] = `${scheme}://${host}:${port}`;
     Object.assign(values, { [`${link}_PROTO`]: scheme, [`${link}_PORT`]: port, [`${link}_ADDR`]: host });
   }

@@ -83,12 +83,11 @@ export class Volumes {
         mounts.push(mount.with({ target, subpath, ...this.setOf(volume?.value, subpath.value, selected) }));
         continue;
       }
-      if (!this.workload.hasLegacyPods)
-        this.workload.pod
-          .get("hostUsers")
-          .warning(
-            "mounted ConfigMaps and Secrets have no ..data link, and a new key or a changed subPath file replaces the pods",
-          );
+      this.workload.pod
+        .get("hostUsers")
+        .warning(
+          "mounted ConfigMaps and Secrets have no ..data link, and a new key or a changed subPath file replaces the pods",
+        );
       // The tmpfs hides the image's own files in the directory.
       if (!selected.some(({ path }) => path === subpath.value)) mounts.push(mount.with({ target, tmpfs: 0 }));
       const nested = targets.filter((other) => other !== target && isWithin(other, target));
@@ -117,7 +116,7 @@ export class Volumes {
           name: path,
           mode: writtenMode(group.isSet ? mode | 0o440 : mode),
           ...(text === undefined
-            ? { from: this.references.addConfig(entry, true) }
+            ? { from: this.references.addConfig(entry, "set") }
             : { text: expandableOf(text) }),
         }),
     );
@@ -135,10 +134,7 @@ export class Volumes {
     const group = this.workload.pod.get("securityContext").get("fsGroup");
     // With fsGroup, owner and mode are the kubelet's. PostgreSQL accepts a group-readable key only from root.
     return {
-      // A variable in a config set cannot share its config with a file that is part of the version.
-      from: this.references.addConfig(
-        this.workload.hasLegacyPods ? entry : { ...entry, key: `${entry.key}/` },
-      ),
+      from: this.references.addConfig(entry, "file"),
       mode: writtenMode(group.isSet ? mode | 0o440 : mode),
       owner: group.map((id) => `0:${id}`),
     };
@@ -156,10 +152,10 @@ export class Volumes {
     });
     if (template === undefined && volume?.get("hostPath").isSet) {
       const type = volume.get("hostPath").get("type").value;
-      const { create, bindType } = hostPathFieldsOf(type, this.workload);
+      const { create, bindType } = hostPathFieldsOf(type);
       if (subpath.isSet && (bindType ?? "directory") !== "directory")
         subpath.error(`needs a directory, but the hostPath has the type ${type}: remove one of the two`);
-      if (create !== undefined && !this.workload.hasLegacyPods)
+      if (create !== undefined)
         return {
           bind: volume.get("hostPath").get("path").map(posix.normalize),
           create,
@@ -206,11 +202,10 @@ export class Volumes {
       this.sharedMemory = size.or(volume.with(unlimitedSharedMemory));
       return undefined;
     }
-    const hasLimit = memory.isSet || !this.workload.hasLegacyPods;
     return {
       scratch: name.map(volumeNameOf),
       memory,
-      size: hasLimit ? size : undefined,
+      size,
       ...ownershipOf(this.workload),
     };
   }

@@ -39,7 +39,7 @@ export function refused(advice: string, ...harmless: readonly unknown[]): Unsupp
   return reporting("error", `is not supported: ${advice}`, harmless);
 }
 
-/** Like `refused`, for a field that 0.3.0 accepted: see `Field.harmful`. */
+/** Like `refused`, for a field that stored objects may have: see `Field.harmful`. */
 export function harmful(advice: string, ...harmless: readonly unknown[]): Unsupported {
   return reporting("harmful", `is not supported: ${advice}`, harmless);
 }
