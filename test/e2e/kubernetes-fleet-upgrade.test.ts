@@ -8,10 +8,10 @@ import { version } from "../../package.json";
 import type { DeploymentView } from "../../src/model/views.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { missingKubernetesClients, toolsPath } from "../kubernetes-clients.ts";
-import { baseRelease, outdatedRelease } from "../releases/releases.ts";
+import { baseRelease, releases } from "../releases/releases.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
-import { binaryPath, mustRun, run } from "./binary.ts";
+import { binaryPath, mustRun } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 import { buildRelease } from "./release-programs.ts";
 import { canReplicate, labOf } from "./replicated-lab.ts";
@@ -24,7 +24,6 @@ const withData = ["plain/0", "copied", "files", "db", "bound", "chart"];
 const untouched = ["plain", "files", "bound", "chart", "manual", "web", "host", "working", "ticking"];
 const replicated = ["copied", "db"];
 
-let outdated: string;
 let release: string;
 let fleet: Fleet;
 let before: Awaited<ReturnType<typeof state>>;
@@ -85,11 +84,11 @@ async function expectData(pods: readonly string[]): Promise<void> {
   for (const pod of pods) expect(await inPod(pod, "cat /data/kept || echo lost")).toBe(`${pod}\n`);
 }
 
-async function install(machine: string, program: string): Promise<void> {
+async function install(machine: string, program: string, expected = version): Promise<void> {
   await fleet.text(machine, "down", "--keep");
   await waitFor(`the agent of ${machine} has exited`, () => fleet.agentPids(machine).length === 0);
   await labOf(fleet).startAgent(machine, program);
-  await fleet.untilVersion(machine, program === release ? baseRelease.version : version);
+  await fleet.untilVersion(machine, expected);
   await views();
 }
 
@@ -106,8 +105,10 @@ const isSkipped = !isLong || !canReplicate(subject) || !canRun(subject, missingK
 
 describe.skipIf(isSkipped)(subject, () => {
   beforeAll(async () => {
+    // Earlier releases had no Kubernetes objects.
+    const [first, ...later] = releases.filter(({ protocol }) => protocol >= 4);
+    const outdated = await buildRelease(first);
     release = await buildRelease();
-    outdated = await buildRelease(outdatedRelease);
     fleet = await Fleet.up("kupg", 3, { programs: { n1: outdated, n2: outdated, n3: outdated } });
     await write("chart/Chart.yaml", [{ apiVersion: "v2", name: "chart", version: "1.0.0" }]);
     await write("chart/templates/all.yaml", claimWithUser("chart"));
@@ -118,7 +119,8 @@ describe.skipIf(isSkipped)(subject, () => {
     await applyAgain(outdated, "n1");
     await fleet.untilExactly("n1", "plain", 1);
     await inPod("working", "grep ticking /data/runs && grep finished /data/runs");
-    for (const machine of fleet.machines) await install(machine, release);
+    for (const next of later)
+      for (const machine of fleet.machines) await install(machine, await buildRelease(next), next.version);
     before = await state();
     expect(before.runs).toEqual(["finished", "ticking", "working"]);
     for (const name of untouched) expect(containersOf([name]), name).not.toBeEmpty();
@@ -156,7 +158,7 @@ describe.skipIf(isSkipped)(subject, () => {
   });
 
   test("the upgraded machine goes back", async () => {
-    await install("n1", release);
+    await install("n1", release, baseRelease.version);
     await applyAgain(release, "n1");
     expect(await state()).toEqual(before);
     for (const { log } of await fleet.status()) expect(await Bun.file(log).text()).not.toContain("quarantin");
@@ -167,24 +169,6 @@ describe.skipIf(isSkipped)(subject, () => {
     expect(await state()).toEqual(before);
     await applyAgain(binaryPath, "n1");
     await expectData(withData);
-    expect(await state()).toEqual(before);
-  });
-
-  test("a CLI of 0.3.0 neither restarts a workload nor gives it another volume", async () => {
-    const path = await write("late.yaml", claimWithUser("new-late", { storageClassName: "replicated" }));
-    await command(binaryPath, `apply -f ${path}`);
-    await fill("new-late");
-    const { templateHash } = await fleet.inspect("n1", "new-late");
-    for (const words of [
-      `apply -f ${path}`,
-      `apply -f ${pathOf("all.yaml")}`,
-      "kubectl create configmap old",
-    ])
-      expect((await run([outdated, ...words.split(" ")], environment("n1"))).errors).toMatch(
-        /needs a client (of release|newer than) 0\.4\.0/,
-      );
-    expect(await fleet.inspect("n1", "new-late")).toMatchObject({ templateHash });
-    await expectData(["new-late"]);
     expect(await state()).toEqual(before);
   });
 

@@ -144,7 +144,7 @@ test("an editor cannot alter the Helm history of an operator's workload", async 
   await put("shop");
 });
 
-test("a workload from 0.3.0 protects all objects of operators until an operator reconciles it", async () => {
+test("a workload without recorded sources protects all objects of operators until an operator reconciles it", async () => {
   await run(node, "apply", admin(), secret("one"));
   await rewrite(client, "admin", (text) => JSON.stringify({ object: JSON.parse(text).object }));
   expect((await attempt(editor, "apply", admin(), deployment("web"))).errors).toContain(

@@ -80,7 +80,7 @@ test.each([
     "an Ingress that is also public",
     [ingress('traefik.ingress.kubernetes.io/router.entrypoints: "internal,websecure"')],
   ],
-])("ignoring %s is harmless, so it is accepted as in 0.3.0", (_name, objects) => {
+])("ignoring %s is harmless, so it is accepted", (_name, objects) => {
   expect(placesOf("error", ...objects)).toEqual([]);
 });
 
