@@ -6,6 +6,7 @@ import type { DeploymentSpec, ReplicaTemplate } from "../../model/deployment/spe
 import { withoutDocument } from "../../model/deployment/template-document.ts";
 import { allVolumeMountsOf, portsOf } from "../../model/deployment/template.ts";
 import { isMap } from "../../model/is-map.ts";
+import { specProblem } from "../../model/permissions/confinement.ts";
 import { withCurrentSets } from "../../model/storage/config-set.ts";
 import type { OwnConfig } from "../../model/storage/sources.ts";
 import { idOf, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
@@ -25,14 +26,15 @@ const templateFields = [
 ];
 
 /** Returns whether another object of the workload has changed in a way that its kept template cannot follow. */
-export function isOutdated({ spec, runsOnce, hasOldValues }: KeptSpec, wanted: ReplicaTemplate): boolean {
+export function isOutdated({ spec, runsOnce, hasOldValues }: KeptSpec, wanted: DeploymentSpec): boolean {
   const partsOf = (template: ReplicaTemplate): unknown => [
     template.labels[tokenLabel],
+    specProblem({ ...wanted, template }) === undefined,
     template.copies,
     portsOf(template).filter(({ published }) => published !== undefined),
     allVolumeMountsOf(template).map(({ volume, from }) => [volume, from]),
   ];
-  return !runsOnce && (hasOldValues || !Bun.deepEquals(partsOf(spec.template), partsOf(wanted)));
+  return !runsOnce && (hasOldValues || !Bun.deepEquals(partsOf(spec.template), partsOf(wanted.template)));
 }
 
 /** Returns `wanted` with the kept template, which gets the current config sets, logins and `configs`. */

@@ -195,8 +195,7 @@ function translateWorkload(
   if (wanted === undefined || hasFailed()) return undefined;
   const missing = [...references.missing, ...claims.awaited.runs].sort();
   const isComplete = missing.length + claims.awaited.claims.size === 0;
-  if (kept !== undefined && isComplete && isOutdated(kept, wanted.template))
-    context.outdated.add(workload.name);
+  if (kept !== undefined && isComplete && isOutdated(kept, wanted)) context.outdated.add(workload.name);
   const spec = kept === undefined ? wanted : withKeptTemplate(wanted, kept, references.contents);
   // Only the finished spec shows whether the workload is operator-only.
   const dependsOnRole =

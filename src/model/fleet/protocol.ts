@@ -16,9 +16,6 @@ export const oldestProtocol = 6;
 /** The first release with `oldestProtocol`. An older fleet must upgrade to this release first. */
 export const oldestRelease = "0.5.0";
 
-/** Only src/server/requests/older-clients.ts still reads this version. */
-export const baseSpecProtocol = 4;
-
 /**
  * The lowest and highest protocol versions that this release supports. Each node gossips its own range.
  * Version 6 is frozen (test/releases), so additions belong to version 7.
