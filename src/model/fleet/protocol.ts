@@ -71,9 +71,6 @@ export const resourceWarningsSince = 5;
 /** The protocol version that added standby copies of images. */
 export const standbyImagesSince = 6;
 
-/** The version whose clients give Kubernetes pods all Service variables, and check the type of a `hostPath`. */
-export const serviceLinksSince = 6;
-
 /**
  * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at
  * all.
