@@ -44,32 +44,8 @@ export interface Addition {
  */
 export const additions: Addition[] = [];
 
-/** The protocol version that added `isExact` in a `job-timeout` entry. */
-export const exactTimeoutsSince = 6;
-
-/** The protocol version that added `fencesByEpoch` in a `locks` entry. */
-export const epochFencesSince = 6;
-
-/** The protocol version that records a conflict for the changes that a disk rollback has discarded. */
-export const discardedChangesSince = 6;
-
-/** The protocol version that added `gap` in a `steward` entry. */
-export const numberGapsSince = 6;
-
-/** The protocol version that added loads of builds, and `keepsLoaded` in a `configs` entry. */
-export const buildLoadsSince = 5;
-
-/** The protocol version that added `handover` in a `met` entry. */
-export const handoverSince = 5;
-
 /** The protocol version that added lease durations. */
 export const longLeasesSince = 5;
-
-/** The protocol version that added resource warnings to gossip and to status reports. */
-export const resourceWarningsSince = 5;
-
-/** The protocol version that added standby copies of images. */
-export const standbyImagesSince = 6;
 
 /**
  * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at
@@ -133,15 +109,3 @@ export function behindProblem(names: readonly string[]): Problem {
     next: `upgrade ${them}, then run the command again`,
   };
 }
-
-/** The protocol version that added `resetsOrder` in `undo` and `failed` entries. */
-export const orderResetsSince = 6;
-
-/** The protocol version that added `isUnstarted` in status reports. */
-export const unstartedTriesSince = 6;
-
-/** The protocol version that added `keepsRuns` in `move` and `met` entries. */
-export const keptRunsSince = 6;
-
-/** The protocol version that added `keepsOutcomes` in `met` entries. */
-export const keptOutcomesSince = 6;
