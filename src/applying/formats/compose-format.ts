@@ -9,7 +9,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import { hasCode } from "../../model/problems/problem.ts";
 import { FleetAnswers } from "./fleet-answers.ts";
-import { chooseReading, type Names } from "./project-name.ts";
+import { checkProjectName, type Names } from "./project-name.ts";
 import { fieldsOf, type Format } from "./format.ts";
 
 const next = `fix the errors above; ${manualCommand("reference/compose")} lists the supported keys`;
@@ -60,7 +60,7 @@ export const composeFormat: Format = {
     let names: Names | undefined;
     const nameVariable = (own: string): string => {
       if (namespace === undefined || namespace === labelOf(own)) return own;
-      names = { own, namespace };
+      names = { own, namespace, manager };
       return namespace;
     };
     let composed = await read({ nameVariable });
@@ -68,7 +68,7 @@ export const composeFormat: Format = {
     if (names !== undefined && own?.ok === true && fleet !== undefined) {
       const followed = composed;
       composed =
-        (await chooseReading(fleet(), { followed, own: own.value }, names).catch(offline)) ?? followed;
+        (await checkProjectName(fleet(), { followed, own: own.value }, names).catch(offline)) ?? followed;
     }
     if (!composed.ok) return refused(manifestProblem(composed.error, next));
     return ok({

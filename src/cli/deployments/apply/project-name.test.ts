@@ -24,7 +24,7 @@ function muster(words: string, env = {}, socket = node.socketPath) {
   return runAgainst(socket, words.split(" "), "", { env: variables });
 }
 
-/** Declares the specs that Muster 0.4.0 made of the file. */
+/** Deploys the file with the project's own name as the variable's value. */
 async function deployAsBefore(keys: string, namespace: string): Promise<void> {
   write(keys.replaceAll(variable, "shop"));
   expect(await muster(`apply -n ${namespace}`)).toMatchObject({ code: 0 });
@@ -47,40 +47,53 @@ test("a new project follows -n, even against .env, and keeps doing so", async ()
   );
 });
 
-test.each([
-  bind,
-  `environment: {URL: "db/${variable}"}`,
-  `x-hosts: ["${variable}.example.org"], expose: [80]`,
-])("a deployed project keeps its name in %s, with a warning", async (keys) => {
-  await deployAsBefore(keys, "staging");
-  expect(await muster("plan -n staging")).toMatchObject({
-    code: 0,
-    errors: expect.stringContaining("COMPOSE_PROJECT_NAME: stays shop in the namespace staging"),
-  });
-  expect((await muster("manifest -n staging")).out).toMatch(/shop(?!\n)|\/shop\n/);
-});
+const refusal = "to keep its data, write shop in place of the variable";
+
+async function expectRefused(namespace: string, flags = ""): Promise<void> {
+  const before = await specOf(`${namespace}/db`);
+  for (const command of ["plan", "apply"])
+    expect(await muster(`${command} -n ${namespace}${flags}`), command).toMatchObject({
+      code: 1,
+      errors: expect.stringContaining(refusal),
+    });
+  expect(await specOf(`${namespace}/db`)).toBe(before);
+}
 
 test.each([
-  ["shop-staging", "shop"],
-  ["sh", "shop"],
-  ["shop-staging", "shop-staging"],
-  ["sh", "sh"],
-])("in the namespace %s, an edit of the only use keeps the value %s", async (namespace, value) => {
-  write(`environment: {URL: "shop:pw@db/${value}?a"}`);
+  bind,
+  `volumes: [{type: volume, source: data, target: /data, volume: {subpath: "${variable}"}}]}\nvolumes: {data: {}`,
+  `environment: {URL: "db/${variable}"}`,
+  `x-hosts: ["${variable}.example.org"], expose: [80]`,
+])("a project that is deployed with its own name in %j is refused until it names the value", async (keys) => {
+  await deployAsBefore(keys, "staging");
+  await expectRefused("staging", " --switch-data");
+  expect((await muster("apply -n staging")).errors).toContain("with shop");
+  write(keys.replaceAll(variable, "shop"));
+  expect(await muster("plan -n staging")).toMatchObject({ code: 0 });
+});
+
+test.each(["shop-staging", "sh"])("in the namespace %s, the only use can be edited", async (namespace) => {
+  write(`environment: {URL: "shop:pw@db/${variable}?a"}`);
   await muster(`apply -n ${namespace}`);
   write(`environment: {URL: "shop:pw@db/${variable}?b"}`);
   await muster(`apply -n ${namespace}`);
-  expect(await specOf(`${namespace}/db`)).toContain(`db/${value}?b`);
+  expect(await specOf(`${namespace}/db`)).toContain(`db/${namespace}?b`);
+});
+
+test.each(["shop-staging", "sh"])("in the namespace %s, an edit does not hide the own name", async (name) => {
+  await deployAsBefore(`environment: {URL: "shop:pw@db/${variable}?a"}`, name);
+  write(`environment: {URL: "shop:pw@db/${variable}?b"}`);
+  await expectRefused(name);
 });
 
 test.each([
   ["mount target", bind, `volumes: ["./data/${variable}:/other"]`, "db"],
   ["variable", `environment: {DB: "${variable}"}`, `environment: {DATABASE: "${variable}"}`, "db"],
   ["service", `environment: {DB: "${variable}"}`, `environment: {DB: "${variable}"}`, "database"],
-])("a deployed project keeps its name if the %s with the only use is renamed", async (_, old, keys, name) => {
+])("renaming the %s with the only use does not hide the own name", async (_, old, keys, name) => {
   await deployAsBefore(old, "staging");
   write(keys, "shop", name);
-  expect((await muster("plan -n staging")).errors).toContain("stays shop");
+  await expectRefused("staging", " --switch-data");
 });
 
 test("a project that follows -n does not return to its own name when another field gets the variable", async () => {
@@ -91,7 +104,7 @@ test("a project that follows -n does not return to its own name when another fie
   write(`${bind}, environment: {APP: "${variable}"}`);
   expect(await muster("apply -n staging")).toMatchObject({
     code: 1,
-    errors: expect.stringContaining("is deployed as shop in db (env.APP) and as staging in db (mounts"),
+    errors: expect.stringContaining("is deployed with shop in db (env.APP)"),
   });
   expect(await specOf("staging/db")).toContain("data/staging");
 });
@@ -99,19 +112,15 @@ test("a project that follows -n does not return to its own name when another fie
 test("an error that only the namespace causes names the project's own name as the way out", async () => {
   writeFileSync(join(node.directory, "shop.env"), "A=b");
   await deployAsBefore(`env_file: "${variable}.env"`, "staging");
-  expect(await muster("plan -n staging")).toMatchObject({ code: 0 });
-  write(`env_file: "${variable}.env", environment: {B: c}`);
   expect((await muster("plan -n staging")).errors).toContain("is staging, and the files are valid with shop");
 });
 
-test("a renamed service keeps the deployed path, and one apply with the variable switches", async () => {
+test("one apply with the variable set switches a deployed project", async () => {
   await deployAsBefore(bind, "staging");
-  write(bind, "shop", "database");
-  await muster("apply -n staging --prune");
-  expect(await specOf("staging/database")).toContain("data/shop");
+  expect((await muster("apply -n staging")).errors).toContain("apply once with COMPOSE_PROJECT_NAME=staging");
   await muster("apply -n staging", { COMPOSE_PROJECT_NAME: "staging" });
-  expect((await muster("apply -n staging")).errors).not.toContain("stays");
-  expect(await specOf("staging/database")).toContain("data/staging");
+  expect(await muster("apply -n staging")).toMatchObject({ code: 0 });
+  expect(await specOf("staging/db")).toContain("data/staging");
 });
 
 test("a deleted project does not start on an empty directory beside its data", async () => {
