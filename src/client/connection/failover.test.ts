@@ -85,10 +85,15 @@ test("a write goes to the next machine with the same request id", async () => {
   expect([received.length, second]).toEqual([2, first ?? "none"]);
 });
 
-test("a secret is sent with a key, but to no second machine, whose agent may ignore the key", async () => {
+test.each<[string, (client: MusterClient) => Promise<unknown>]>([
+  ["a new secret", ({ configs }) => configs.set("secret", key, "a")],
+  ["the undo of a secret", ({ configs }) => configs.undo("secret", key, undefined)],
+  ["the deletion of a config", ({ configs }) => configs.remove("config", key)],
+])("%s goes to the next machine with the same request id", async (_what, write) => {
   const { client, heard: received } = machines(["", whole("{}")]);
-  await expect(client.configs.set("secret", key, "a")).rejects.toThrow();
-  expect(received.map(({ request }) => /idempotency-key: /i.test(request))).toEqual([true]);
+  await write(client);
+  const [first, second] = received.map(({ request }) => /idempotency-key: (\S+)/i.exec(request)?.[1]);
+  expect([received.map(({ at }) => at), second]).toEqual([["n1", "n2"], first ?? "none"]);
 });
 
 test("a write is not retried on a machine where the caller is another user, because request ids are per user", async () => {

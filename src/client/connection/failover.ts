@@ -34,8 +34,6 @@ const readOnlyPosts: ReadonlySet<Route> = new Set([
 
 export function idempotencyOf(route: Route, headers: Readonly<Record<string, string>> = {}): Idempotency {
   if (route.startsWith("GET ") || readOnlyPosts.has(route)) return "read";
-  // The next agent may run 0.4.0, which ignores the key on these routes.
-  if (/ \/v1\/(configs|secrets)\//.test(route)) return "once";
   return "idempotency-key" in headers ? "keyed" : "once";
 }
 
