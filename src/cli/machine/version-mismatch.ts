@@ -1,7 +1,7 @@
 import { withNext } from "../../model/problems/problem.ts";
 import type { ReportedProblem } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { findOutdatedFleet } from "../../client/queries/outdated-fleet.ts";
+import { outdatedAgentProblem } from "../../client/queries/outdated-fleet.ts";
 import { commit, version } from "../version.ts";
 
 /**
@@ -16,7 +16,7 @@ export async function withVersionMismatchHint(
   const agent = await client.status().catch(() => undefined);
   if (agent === undefined || agent.commit === commit) return problem;
   // A restart with this binary would skip a release.
-  const outdated = await findOutdatedFleet(client).catch(() => undefined);
+  const outdated = outdatedAgentProblem(agent.version);
   if (outdated !== undefined) return withNext(problem, `${outdated.message}: ${outdated.next}`);
   const builds = `${agent.version} (${agent.commit}) and this command ${version} (${commit})`;
   const { host } = await client.connection();

@@ -1,6 +1,7 @@
 /** Views of a small fleet for tests. A node's ID is its name. */
 import type { FleetViews } from "../../client/queries/drain-preview.ts";
 import { withPlaceholders } from "../../model/deployment/listed-deployment.ts";
+import { oldestProtocol, oldestRelease } from "../../model/fleet/protocol.ts";
 import type { DeploymentId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { DeploymentView, NodeView } from "../../model/views.ts";
 
@@ -11,8 +12,8 @@ export function nodeView(name: string, change: Partial<NodeView> = {}): NodeView
     name,
     status: "alive",
     addresses: [],
-    version: "0.4.0",
-    protocol: 5,
+    version: oldestRelease,
+    protocol: oldestProtocol,
     architecture: "amd64",
     capacity: free,
     free,

@@ -1,5 +1,5 @@
 /** Recognizes a fleet that is too old for this client. */
-import { isOutdated } from "../../model/fleet/protocol.ts";
+import { isOutdated, oldestRelease } from "../../model/fleet/protocol.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
@@ -12,16 +12,20 @@ export function outdatedFleetProblem(nodes: readonly NodeView[]): OutdatedFleet 
     ({ status, protocol }) =>
       (status === "alive" || status === "suspect") && protocol !== undefined && isOutdated(protocol),
   );
-  if (old === undefined) return undefined;
-  return {
-    code: "unsupported",
-    message: `${old.name} runs ${old.version}, which is too old for this muster command`,
-    next: "first upgrade all machines to 0.4.0, one release at a time, with the muster command of that release",
-  };
+  return old && tooOld(old.name, old.version);
 }
 
-export async function findOutdatedFleet(client: MusterClient): Promise<OutdatedFleet | undefined> {
-  return outdatedFleetProblem(await client.reachableNodes({ scope: "view" }));
+/** Judges an agent by its version alone, because an outdated agent may lack the route that lists nodes. */
+export function outdatedAgentProblem(version: string): OutdatedFleet | undefined {
+  return Bun.semver.order(version, oldestRelease) < 0 ? tooOld("the agent", version) : undefined;
+}
+
+function tooOld(machine: string, version: string): OutdatedFleet {
+  return {
+    code: "unsupported",
+    message: `${machine} runs ${version}, which is too old for this muster command`,
+    next: `first upgrade all machines to ${oldestRelease}, one release at a time, with the muster command of that release`,
+  };
 }
 
 /** Precedes a change that an outdated fleet would accept, but could not carry out safely. Returns the nodes. */

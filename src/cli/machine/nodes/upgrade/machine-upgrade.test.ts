@@ -8,8 +8,8 @@ import type { Inspection, Machine, UpgradeRecord } from "./machine.ts";
 import { checkMachines } from "./preflight.ts";
 import { database, fleetViews, nodeView } from "../../../testing/fleet-views.ts";
 
-const oldBuild = { version: "0.4.0 (a)", digest: "a" };
-const newBuild = { version: "0.5.0 (b)", digest: "b" };
+const oldBuild = { version: "0.5.0 (a)", digest: "a" };
+const newBuild = { version: "0.6.0 (b)", digest: "b" };
 const allSteps = ["claim", "label", "install", "label", "reboot", "unlabel", "release"];
 
 /** The machine n1 and its fleet. */
@@ -100,7 +100,7 @@ class Fake implements Machine {
 }
 
 const fakeWith = (change: Partial<Fake>): Fake => Object.assign(new Fake(), change);
-const upgraded = { version: "0.5.0" };
+const upgraded = { version: "0.6.0" };
 const lastMachine = {
   ...fleetViews(),
   nodes: [nodeView("n1"), nodeView("n2", upgraded), nodeView("n3", upgraded)],
@@ -117,7 +117,7 @@ test.each(allSteps.map((_step, at) => at + 1))(
   async (interruptsAt) => {
     const fake = fakeWith({ interruptsAt });
     expect(await fake.upgrade()).toContain("aborted");
-    expect(await fake.upgrade()).toContain('"to":"0.5.0 (b)"');
+    expect(await fake.upgrade()).toContain('"to":"0.6.0 (b)"');
     expect(fake.steps.filter((step) => !/claim|label/.test(step))).toEqual(["install", "reboot", "release"]);
     expect(fake.steps.at(-2)).toBe("unlabel");
   },
@@ -127,7 +127,7 @@ test.each(["start", "health"] as const)(
   "a machine is rolled back and not rebooted if its %s fails",
   async (fault) => {
     const fake = fakeWith({ fault });
-    expect(await fake.upgrade()).toContain("n1 is back on 0.4.0 (a)");
+    expect(await fake.upgrade()).toContain("n1 is back on 0.5.0 (a)");
     expect(fake.steps.slice(-3)).toEqual(["rollBack", "unlabel", "release"]);
     expect(fake.steps).not.toContain("reboot");
   },
@@ -136,14 +136,14 @@ test.each(["start", "health"] as const)(
 test("a machine is rolled back and not rebooted if its new agent restarts just before the reboot", async () => {
   const fake = new Fake();
   fake.probe = async () => (fake.steps.length > allSteps.lastIndexOf("label") ? "2" : "1");
-  expect(await fake.upgrade()).toContain("n1 is back on 0.4.0 (a)");
+  expect(await fake.upgrade()).toContain("n1 is back on 0.5.0 (a)");
   expect(fake.steps).not.toContain("reboot");
 });
 
 test("the last machine of a release is rolled back only if its new agent never came up", async () => {
-  expect(await fakeWith({ views: lastMachine, fault: "start" }).upgrade()).toContain("n1 is back on 0.4.0");
+  expect(await fakeWith({ views: lastMachine, fault: "start" }).upgrade()).toContain("n1 is back on 0.5.0");
   const fake = fakeWith({ views: lastMachine, fault: "health" });
-  expect(await fake.upgrade()).toContain("n1 keeps 0.5.0");
+  expect(await fake.upgrade()).toContain("n1 keeps 0.6.0");
   expect(fake.steps).not.toContain("rollBack");
 });
 
@@ -172,7 +172,7 @@ test("a repeated run leaves a machine alone during its shutdown", async () => {
 
 test("the last machine on a protocol is not rolled back, even if its peers have its version number", async () => {
   const nodes = lastMachine.nodes.map((node) =>
-    nodeView(node.name, { protocol: node.name === "n1" ? 5 : 6 }),
+    nodeView(node.name, { protocol: node.name === "n1" ? 6 : 7 }),
   );
   expect(await fakeWith({ views: { ...lastMachine, nodes }, fault: "health" }).upgrade()).toContain(
     "n1 keeps",

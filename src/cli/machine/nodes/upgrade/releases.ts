@@ -1,5 +1,5 @@
 /** The rules for which releases may follow each other (docs/internals/protocols/upgrades.md). */
-import { isBehind, isOutdated, longLeasesSince, oldestProtocol } from "../../../../model/fleet/protocol.ts";
+import { isOutdated, oldestProtocol, oldestRelease } from "../../../../model/fleet/protocol.ts";
 import type { NodeView } from "../../../../model/views.ts";
 
 type Member = Pick<NodeView, "id" | "name" | "status" | "version" | "protocol">;
@@ -40,16 +40,13 @@ export function releaseProblem(
   target: string,
 ): { readonly message: string; readonly next: string } | undefined {
   const members = nodes.filter(({ status }) => status !== "left");
-  const missed = members.find(({ protocol = oldestProtocol }) => isBehind(protocol, longLeasesSince));
-  if (missed !== undefined)
+  const outdated = members.find(({ protocol = oldestProtocol }) => isOutdated(protocol));
+  if (outdated !== undefined)
     return {
-      message: `${missed.name} has ${missed.version}, so the fleet cannot extend leases while an agent restarts`,
-      next: `first upgrade that machine to 0.4.0 by hand, or run muster node forget ${missed.name} if it is gone for good`,
+      message: `${outdated.name} has ${outdated.version}, but every machine needs ${oldestRelease} or later`,
+      next: `first upgrade that machine to ${oldestRelease} by hand, or run muster node forget ${outdated.name} if it is gone for good`,
     };
-  const distant = members.find(
-    ({ version, protocol = oldestProtocol }) =>
-      !isOutdated(protocol) && Math.abs(releasesBetween(version, target)) > 1,
-  );
+  const distant = members.find(({ version }) => Math.abs(releasesBetween(version, target)) > 1);
   if (distant !== undefined)
     return {
       message: `${target} cannot share a fleet with ${distant.version}, which ${distant.name} runs`,
