@@ -55,8 +55,8 @@ export interface ForgottenView {
   readonly name: string;
   /** Names of the nodes that have not received the fleet's new keys yet. */
   readonly untold: readonly string[];
-  /** The key for secrets, and the nodes whose release delays its rotation. An agent of 0.3.0 omits this field. */
-  readonly secretKey?: { readonly isRotated: boolean; readonly waitsFor: readonly string[] };
+  /** The key for secrets. No node delays its rotation, so `waitsFor` is empty. */
+  readonly secretKey: { readonly isRotated: boolean; readonly waitsFor: readonly string[] };
   /** Deployments that may still wait for data on the node, because their leader did not respond. */
   readonly waiting: readonly string[];
   /** The consequences for replicated volumes that had a copy on the node. */

@@ -1,6 +1,5 @@
 /** Reading of the listings that an agent returns in pages. */
 import { requireComplete, type NodeSelection, type Page } from "../model/fleet/listing.ts";
-import { ProblemError } from "../model/problems/problem.ts";
 import type { DataRef } from "../model/storage/snapshot.ts";
 import type { NodesPage, NodesQuery } from "../api/fleet.ts";
 import type { Route } from "../api/routes.ts";
@@ -11,7 +10,7 @@ export function listingsOf(
 ) {
   const allNodes = async (): Promise<NodesPage> => ({ nodes: await json("GET /v1/nodes", {}) });
   const listNodes = (wanted: NodesQuery): Promise<NodesPage> =>
-    readPages(wanted, (query) => json("GET /v1/nodes/page", { query }), allNodes);
+    readPages(wanted, (query) => json("GET /v1/nodes/page", { query }));
   return {
     listNodes,
     /** Returns at least the `needed` nodes, or rejects. Without `needed`, a partial view allows 1,000 nodes. */
@@ -34,21 +33,12 @@ export function listingsOf(
   };
 }
 
-/**
- * Reads one page if the selection has a `limit`, and otherwise joins all pages. An older agent cannot select
- * nodes, so `readAll` then returns every node.
- */
+/** Reads one page if the selection has a `limit`, and otherwise joins all pages. */
 async function readPages<Result extends Page>(
   selection: NodeSelection,
   read: (selection: NodeSelection) => Promise<Result>,
-  readAll: () => Promise<Result> = () => read({}),
 ): Promise<Result> {
-  let result = await read(selection).catch((error: unknown) => {
-    const { code, isUnknownRoute } = error instanceof ProblemError ? error.problem : {};
-    const isHint = (selection.limit ?? selection.after ?? selection.status) === undefined;
-    if (isHint && (isUnknownRoute === true || code === "invalid-request")) return readAll();
-    throw error;
-  });
+  let result = await read(selection);
   while (result.next !== undefined && selection.limit === undefined) {
     const { next: after, ...before } = result;
     const page = await read({ ...selection, after });

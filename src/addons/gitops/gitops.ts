@@ -37,8 +37,8 @@ export function fetchVariables({ repository = "", branch, user = "", ca = "", ..
 }
 
 /**
- * Throws if a token would be sent over http://. Release 0.2.0 accepted a token with an http:// URL, and the
- * sidecar script that it stored in the deployment would send the token unencrypted.
+ * Throws if a token would be sent over http://. A stored deployment may have both, and its sidecar script would
+ * send the token unencrypted.
  */
 export async function refusePlainToken({ client, self, values }: RunContext): Promise<void> {
   if (!values["repository"]?.startsWith("http:")) return;

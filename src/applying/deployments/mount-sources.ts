@@ -1,19 +1,10 @@
 /** Creates missing bind mount sources on the machine that runs `apply`, as Compose does. */
 import { chmod, mkdir, rmdir, unlink, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
-import { ProblemError, hasUnknownOutcome, type ProblemCode } from "../../model/problems/problem.ts";
+import { ProblemError, hasUnknownOutcome } from "../../model/problems/problem.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { MissingPath } from "../../manifest/compose/volumes/inline-files.ts";
 import { errorCode } from "../../model/error-message.ts";
-
-/** Error codes after which a write may have taken effect, even if an agent of 0.4.0 does not say so. */
-const indeterminateCodes: ReadonlySet<ProblemCode> = new Set([
-  "no-quorum",
-  "no-steward",
-  "unreachable",
-  "stopping",
-  "internal",
-]);
 
 /** Removes the created file or directory. */
 type Undo = () => Promise<void>;
@@ -33,11 +24,7 @@ export async function withMountSources<T>(
       undo.push(...(await createPath(one)));
     return await declare();
   } catch (error) {
-    if (
-      error instanceof ProblemError &&
-      !indeterminateCodes.has(error.problem.code) &&
-      !hasUnknownOutcome(error)
-    )
+    if (error instanceof ProblemError && !hasUnknownOutcome(error))
       for (const step of undo.toReversed()) await step();
     throw error;
   }

@@ -19,7 +19,7 @@ const attemptsMax = 8;
 const text = v.optional(v.string());
 const flag = v.optional(v.boolean());
 const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
-/** The paths of changed fields, without values. Muster 0.4.0 ignores them, and drops them when it writes. */
+/** The paths of changed fields, without values. Absent if they are unknown. */
 const fields = v.optional(v.array(v.string()));
 const pin = v.looseObject({ image: v.string(), digest: v.string(), origin: v.picklist(pinOrigins) });
 

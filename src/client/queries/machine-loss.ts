@@ -76,7 +76,6 @@ export async function readMachineLoss(
   const specs = [...asked.values()].map(({ spec }) => spec);
   const [{ nodes, others }, placement] = await Promise.all([
     related ?? readRelatedState(client, specs),
-    // An agent of 0.4.0 lacks the route.
     specs.length === 0 ? undefined : client.placement().catch(ignoreRefusal),
   ]);
   const subjects = [...asked.values(), ...subjectsOf(others)];

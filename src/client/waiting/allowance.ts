@@ -93,7 +93,7 @@ export function formatStopping(view: DeploymentView, replica: ReplicaView): stri
   return `${which} is stopping, with a grace period of ${formatDuration(graceMsOf(view, replica))}`;
 }
 
-/** An agent of 0.4.0 does not report the grace period of an earlier version. */
+/** A replica has its own grace period only if that of its version differs from the spec's. */
 function graceMsOf({ spec }: DeploymentView, { stopTimeoutMs }: ReplicaView): number {
   return stopTimeoutMs ?? spec.template.stopTimeoutMs;
 }

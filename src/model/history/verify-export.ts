@@ -68,7 +68,7 @@ function withoutHashes(events: readonly ExportedEvent[]): readonly Finding[] {
   return [
     {
       kind: "unverified",
-      message: `the event at line ${first.line} ${rest} no hash, as in an export from 0.2.0`,
+      message: `the event at line ${first.line} ${rest} no hash`,
     },
   ];
 }

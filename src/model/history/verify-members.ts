@@ -89,7 +89,7 @@ function damage({ nodeName }: MemberHistory, number: number, text: string): Find
   return { kind: "damaged", nodeName, number, message: `event ${number} on ${nodeName} ${text}` };
 }
 
-/** Recomputes one member's chain. Events without hashes may precede the chain on a member that ran 0.2.0. */
+/** Recomputes one member's chain. Events without hashes may precede the chain, because old stored events have none. */
 function firstBreak(history: MemberHistory, sha256: Sha256): Finding | undefined {
   let head: Checkpoint | undefined;
   for (const [at, event] of history.events.entries()) {
@@ -185,7 +185,7 @@ function* notesOn(newest: MemberHistory, all: readonly MemberHistory[]): Generat
       yield {
         kind: "note",
         nodeName,
-        message: `${nodeName} has the same events as ${newest.nodeName} with other hashes: a member has run 0.2.0, or an expired event differed`,
+        message: `${nodeName} has the same events as ${newest.nodeName} with other hashes: a member stored some events without hashes, or an expired event differed`,
       };
   }
 }

@@ -213,9 +213,7 @@ export const responses = {
       ),
       refusal: exactOptional(described(string(), "The reason why a machine of the fleet rejects this node.")),
       relays: exactOptional(described(array(string()), "The connected relays of an outbound-only node.")),
-      relayProblem: exactOptional(
-        described(string(), "Only 0.3.0 sets this field: why members cannot reach this node through relays."),
-      ),
+      relayProblem: exactOptional(described(string(), "Deprecated, and never set.")),
       warnings: exactOptional(described(array(strictObject(warningFields)), "The warnings of this node.")),
       admittedBy: exactOptional(
         described(
@@ -294,12 +292,10 @@ export const responses = {
       notes: exactOptional(
         described(texts, "The consequences for replicated volumes that had a copy on the node."),
       ),
-      secretKey: exactOptional(
-        strictObject({
-          isRotated: described(boolean(), "Whether new secrets get a key that the forgotten node never had."),
-          waitsFor: described(texts, "Nodes that must be upgraded before the key for secrets is rotated."),
-        }),
-      ),
+      secretKey: strictObject({
+        isRotated: described(boolean(), "Whether new secrets get a key that the forgotten node never had."),
+        waitsFor: described(texts, "Deprecated, and always empty."),
+      }),
       untold: described(texts, "Nodes that have not yet received the fleet's new keys."),
       waiting: described(
         texts,

@@ -98,9 +98,9 @@ function notesOn(
       : [
           `no leader responds for ${waiting.join(", ")}, which may be waiting for data on ${name}: muster cohort show explains why; run this command again once a leader responds`,
         ]),
-    secretKey?.isRotated === true
+    secretKey.isRotated
       ? `the key for secrets is rotated: ${name} cannot decrypt new values, but may know the existing ones, so change them, including the credentials of add-ons and of volume backups`
-      : `the rotation of the key for secrets waits for the upgrade of ${secretKey?.waitsFor.join(", ") || "the older agents"}, and then happens automatically; until then ${name} can also decrypt new secrets, so change your secrets afterwards`,
+      : `the rotation of the key for secrets is pending, and happens automatically; until then ${name} can also decrypt new secrets, so change your secrets afterwards`,
     `anyone who controlled ${name} could have granted access: review muster access ls`,
     "earlier invites are revoked, and earlier fleet backups still open, but have only the keys that the removed machine knows: run muster backup again",
   ];
