@@ -93,16 +93,6 @@ test("a node that joins late without the version gets no replica and no vote, al
   expect(await voters()).not.toContain(late.name);
 });
 
-test("a spec with the first release's restart label counts as equal to its manifest", async () => {
-  await fleet(3);
-  const labels = { ...spec.template.labels, "muster.restarted": "2026-01-31T00:00:00.000Z" };
-  await declare({ ...spec, template: { ...spec.template, labels } });
-  expect(await declare(spec)).toMatchObject({ value: { changed: false } });
-  await world.settle(agentOf(world.node(1)).deployments.restart(key, options()), 5_000);
-  expect(await declare(spec)).toMatchObject({ value: { changed: false } });
-  expect((await inspect()).spec).toEqual(spec);
-});
-
 test("an upgraded node that stays off after a power loss does not block new features", async () => {
   using _field = simulateNewHostnameField();
   await fleet(3, { hasOld: true });

@@ -6,6 +6,7 @@ import type { DeploymentView } from "../model/views.ts";
 import { asApplication, type Declared, type Key, type Resolved } from "./declared.ts";
 import { hostMovesOf } from "./deployments/host-moves.ts";
 import { withImagePort } from "./deployments/image-ports.ts";
+import { withKeptTemplate } from "./deployments/kept-templates.ts";
 import { syncStatusOf, type SyncStatus } from "./deployments/sync-status.ts";
 import { documentChangeOf } from "./documents/document-kind.ts";
 import { findOrphanDocuments } from "./documents/orphans.ts";
@@ -72,7 +73,13 @@ export async function compare(
       }),
     ),
   );
-  const declarations = withPorts.map(({ spec }) => ({ kind: "deployment", spec }) as const);
+  const services = projects.specs.filter((spec) => projects.services.includes(deploymentName(spec)));
+  const declarations = await Promise.all(
+    withPorts.map(async ({ spec }) => {
+      const view = views.find(({ name }) => name === spec.name);
+      return { kind: "deployment", spec: await withKeptTemplate(client, spec, view, services) } as const;
+    }),
+  );
   const withObjects = await resolveObjects(client, asApplication({ declarations, kubernetes }, application), {
     prune,
   });

@@ -317,13 +317,6 @@ describe("plan", () => {
     );
   });
 
-  test("ignores the restart label that the first release wrote", async () => {
-    await muster(["apply", "-f", "-"], { input: manifest("labels: {muster.restarted: 2026-01-31}\n") });
-    const { code, out } = await muster(["plan", "-f", "-"], { input: manifest("") });
-    expect([code, out]).toEqual([0, expect.stringContaining("1 unchanged")]);
-    expect((await muster(["apply", "-f", "-"], { input: manifest("") })).out).toContain("unchanged");
-  });
-
   test("replaces no replica when only the count changes, and names each of several containers", async () => {
     await muster(["apply", "-f", "-"], { input: manifest("") });
     const scaled = await muster(["plan", "-f", "-"], { input: "name: web\nimage: nginx:1.26\n" });

@@ -12,7 +12,6 @@ import { canonicalReference } from "../../model/images/image-name.ts";
 import { pinFor, pinnedReference } from "../../model/images/pin.ts";
 import type { ApplyOptions } from "../kind.ts";
 import type { Note } from "../note.ts";
-import { withSupportedAuth } from "./label-auth.ts";
 import { loadedDigest } from "./moved-tags.ts";
 
 export interface PortsFromImage {
@@ -25,7 +24,7 @@ export interface ImagePortOptions extends Pick<ApplyOptions, "built"> {
   readonly unbuilt?: readonly string[];
   /**
    * True for hosts from Traefik labels. The lowest of several exposed ports is then used, as in Traefik, and
-   * a missing port, or a machine that is too old for `auth`, is a warning instead of an error.
+   * a missing port is a warning instead of an error.
    */
   readonly isFromTraefik?: boolean;
   /**
@@ -41,19 +40,8 @@ export interface ImagePortOptions extends Pick<ApplyOptions, "built"> {
  */
 export async function withImagePort(
   client: MusterClient,
-  written: DeploymentSpec,
-  options: ImagePortOptions = {},
-): Promise<PortsFromImage> {
-  const { spec, notes } = await withPort(client, written, options);
-  if (options.isFromTraefik !== true) return { spec, notes };
-  const supported = await withSupportedAuth(client, spec);
-  return { spec: supported.spec, notes: [...notes, ...supported.notes] };
-}
-
-async function withPort(
-  client: MusterClient,
   spec: DeploymentSpec,
-  { isFromTraefik = false, keepsPort = false, built, unbuilt = [] }: ImagePortOptions,
+  { isFromTraefik = false, keepsPort = false, built, unbuilt = [] }: ImagePortOptions = {},
 ): Promise<PortsFromImage> {
   const items = hostItemsOf(spec);
   const lacking = items.find(lacksPort);

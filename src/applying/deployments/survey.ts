@@ -13,7 +13,8 @@ import { lostAuthWarnings } from "../../model/ingress/verifiers.ts";
 import { surveyHosts, type HostSurvey } from "./notes/ingress.ts";
 import { refuseForbidden } from "./permission-check.ts";
 import { colocationNotes } from "./notes/colocation.ts";
-import { specsForFleet } from "./legacy-jobs.ts";
+import { withKeptTemplate } from "./kept-templates.ts";
+import { deploymentsIn } from "../../model/deployment/declaration.ts";
 import { withImagePort } from "./image-ports.ts";
 import { findOrphans } from "./orphans.ts";
 import { dataOf, refuseUnfinishedDeletions } from "../volumes/unfinished.ts";
@@ -65,7 +66,7 @@ export async function survey(
   options: ApplyOptions,
 ): Promise<Survey> {
   const routed = declared.routed ?? declared.composed?.routed ?? [];
-  const declaredSpecs = await specsForFleet(client, declared);
+  const declaredSpecs = deploymentsIn(declared.declarations);
   refuseBlocked(declaredSpecs, declared);
   await refuseUnbuilt(client, declaredSpecs, declared);
   const { built } = options;
@@ -76,7 +77,12 @@ export async function survey(
       withImagePort(client, spec, { isFromTraefik: routed.includes(deploymentName(spec)), built, unbuilt }),
     ),
   );
-  const specs = withPorts.map(({ spec }) => spec);
+  const views = await currentViews(client, declaredSpecs);
+  const specs = await Promise.all(
+    withPorts.map(({ spec }) =>
+      withKeptTemplate(client, spec, views.get(deploymentName(spec)), declared.composed?.specs ?? []),
+    ),
+  );
   const network = await networkFor(client, specs);
   const left = await findOrphans(client, declared, options.prune === true);
   const unchecked = specs.filter((spec) => declared.resolved?.workloads.has(deploymentName(spec)) !== true);
@@ -94,7 +100,6 @@ export async function survey(
   await refuseRenamedVolumes(client, declared, specs, there);
   await refuseTakenSharedNames(client, specs, there);
   const sequence = await sequenceOf(client, specs, services);
-  const views = await currentViews(client, specs);
   const before = (spec: DeploymentSpec): DeploymentSpec | undefined => views.get(deploymentName(spec))?.spec;
   await options.onMessages?.(currentRemarks(declared, specs, before));
   const tagsOf = await tagsOfSpecs(client, specs, views, options);

@@ -1,8 +1,6 @@
-import { afterAll, expect, spyOn, test } from "bun:test";
+import { afterAll, expect, test } from "bun:test";
 import { createMemoryNode } from "../../../test/memory-node.ts";
-import { withImagePort } from "../../applying/deployments/image-ports.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { hostItemsOf } from "../../model/ingress/claims.ts";
 import { unverifiedFields } from "../../model/ingress/verifiers.ts";
 
@@ -17,23 +15,10 @@ const labels = [
 ];
 const services = { web: { image: "web", scale: 0, expose: [80], labels }, sso: { image: "web", scale: 0 } };
 
-const web = async () => (await client.inspect({ namespace: "shop", name: "web" })).spec;
-
-test("a router with forwardauth is closed while a machine is too old, unless it has auth already", async () => {
+test("a router with forwardauth gets auth", async () => {
   expect((await node.muster("apply -n shop -f -", JSON.stringify({ services }))).code).toBe(0);
-  const [deployed, added] = [await web(), { ...(await web()), name: "new" }];
-  const convert = (spec: DeploymentSpec) => withImagePort(client, spec, { isFromTraefik: true });
-  expect(hostItemsOf(added)).toMatchObject([{ auth: { service: "sso" } }]);
-  expect((await convert(added)).spec).toEqual(added);
-
-  const nodes = (await client.reachableNodes({ scope: "view" })).map((one) => ({ ...one, protocol: 5 }));
-  using _listing = spyOn(client, "reachableNodes").mockResolvedValue(nodes);
-  const { spec, notes } = await convert(added);
-  expect(hostItemsOf(spec)).toEqual([
-    { host: "a.test", port: 80, redirect: false, backends: { "no-verifier": 0 } },
-  ]);
-  expect(notes).toMatchObject([{ reason: expect.stringContaining("upgrade all machines") }]);
-  expect((await convert(deployed)).spec).toEqual(deployed);
+  const { spec } = await client.inspect({ namespace: "shop", name: "web" });
+  expect(hostItemsOf(spec)).toMatchObject([{ auth: { service: "sso" } }]);
 });
 
 test("ps reports a host that is closed for lack of a verifier", async () => {

@@ -59,11 +59,6 @@ export interface Composed extends ResolvedFolders {
   readonly specs: readonly DeploymentSpec[];
   /** The top-level volumes, with or without copies. `hasName` marks a volume with Docker's `name`. */
   readonly volumes: readonly (DeploymentKey & { readonly hasName: boolean })[];
-  /**
-   * Specs of the services that are jobs because another service waits for their completion, in their plain
-   * form without `job`. Muster 0.1.0 deployed these services in that form.
-   */
-  readonly beforeJobs: readonly DeploymentSpec[];
   /** The services without `x-hosts`. Any host names that they have come from Traefik labels. */
   readonly routed: readonly DeploymentName[];
   /** The images to build, by deployment name. Empty without the option `build`. */
@@ -136,7 +131,6 @@ export function readCompose(
     ? ok({
         specs: [...holders, ...withJobs],
         volumes: names.map((name) => ({ namespace, name, hasName: named.includes(name) })),
-        beforeJobs: specs.filter((spec) => awaitedJobOf(spec, specs) !== undefined),
         routed,
         builds: builds ?? new Map(),
         unbuilt: unbuilt ?? new Map(),

@@ -11,7 +11,6 @@ import { outlineOf } from "../../model/problems/template-outline.ts";
 import type { WatchedDeployment } from "../../model/watch/stream.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { canonicalJson, sha256Hex } from "../../wire/encoding/digest.ts";
-import { withoutRestart } from "../cohorts/specs/restart-label.ts";
 import { deploymentView, type FleetView } from "../cohorts/views/deployment-views.ts";
 import { documentViewOf, storedDocumentOf } from "../../model/storage/document-cohort.ts";
 import { versionTag } from "../../model/deployment/spec-version.ts";
@@ -31,7 +30,7 @@ export function statusUpdateOf(
   const source = isLeader ? "steward" : "member";
   const fullView = deploymentView(state, fleet, isLeader ? node : undefined, { source, node, index });
   const { spec, epoch: _epoch, freshness: _freshness, ...view } = fullView;
-  const { containers, labels } = withoutRestart(spec).template;
+  const { containers, labels } = spec.template;
   const is: WatchedDeployment = {
     ...view,
     images: containers.map(({ image }) => image),

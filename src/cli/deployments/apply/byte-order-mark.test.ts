@@ -26,8 +26,8 @@ beforeAll(async () => {
 });
 afterAll(() => node.close());
 
-async function run(command: string, name: string, content: string): Promise<string> {
-  const manifest = JSON.stringify({ name, image: "web", files: [{ path: "/app.ini", content }] });
+async function run(command: string, name: string, content: string, more = {}): Promise<string> {
+  const manifest = JSON.stringify({ name, image: "web", files: [{ path: "/app.ini", content }], ...more });
   const result = await node.muster(`${command} -f -`, manifest.replace("\ufeff", "\\ufeff"));
   expect(result).toMatchObject({ code: 0 });
   return result.out;
@@ -35,20 +35,19 @@ async function run(command: string, name: string, content: string): Promise<stri
 
 const view = (name: string) => new MusterClient(node.socketPath).inspect({ namespace: "default", name });
 
-async function expectMarkArrives(name: string): Promise<void> {
-  await run("apply --wait", name, marked);
-  expect(contents.get(`default/${name}`)).toBe(marked);
-  expect(await run("plan", name, marked)).toContain("1 unchanged");
-  expect(JSON.parse(await run("apply --json", name, marked))).toMatchObject([{ changed: false }]);
-}
+test("the file arrives whole, and plan reports no change", async () => {
+  await run("apply --wait", "new", marked);
+  expect(contents.get("default/new")).toBe(marked);
+  expect(await run("plan", "new", marked)).toContain("1 unchanged");
+  expect(JSON.parse(await run("apply --json", "new", marked))).toMatchObject([{ changed: false }]);
+});
 
-test("the file arrives whole, and plan reports no change", () => expectMarkArrives("new"));
-
-test("apply restores a mark that release 0.2.0 dropped after it had hashed the template", async () => {
-  await run("apply", "twin", marked);
+test("a finished run does not repeat if its stored template lacks the mark that its hash covers", async () => {
+  const once = { image: "job", restart: "never" };
+  await run("apply", "twin", marked, once);
   const { templateHash } = await view("twin");
   const hashing = spyOn(digest, "templateHashOf").mockReturnValue(templateHash);
-  await run("apply --wait", "old", text).finally(() => hashing.mockRestore());
+  await run("apply --wait", "old", text, once).finally(() => hashing.mockRestore());
+  expect(JSON.parse(await run("apply --json", "old", marked, once))).toMatchObject([{ changed: false }]);
   expect([(await view("old")).templateHash, contents.get("default/old")]).toEqual([templateHash, text]);
-  await expectMarkArrives("old");
 });

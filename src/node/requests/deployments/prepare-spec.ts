@@ -8,12 +8,10 @@ import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { deploymentIdOf, templateHashOf } from "../../../wire/encoding/digest.ts";
 import { omitsContent, reusingCiphertexts, sealedSpec } from "../../cohorts/specs/sealed-spec.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
-import { preserveRestartLabel } from "../../cohorts/specs/restart-label.ts";
 import { shareData, type SharedDataPorts } from "../volumes/shared-data.ts";
 import { firstPins, nextPins, withLoadedPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
 import { orderOf } from "../../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { WithDeadline } from "../../cohorts/routing/write-deadline.ts";
 
 type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kind" | "createOnly">;
@@ -38,7 +36,7 @@ export async function prepareSpec(
   const seal = reusingCiphertexts(ports.seal, declared, held);
   const sealed = sealedSpec(declared, omitsContent(declared) ? held?.spec : undefined, seal, options);
   if (!sealed.ok) return sealed;
-  const spec = held === undefined ? sealed.value : preserveRestartLabel(sealed.value, held);
+  const spec = sealed.value;
   if (current !== "unread") {
     const deployment = deploymentIdOf(spec.namespace, spec.name);
     const problem = await shareData(ports, {
@@ -53,19 +51,5 @@ export async function prepareSpec(
     current === "absent"
       ? firstPins(spec, await withLoadedPins(ports, spec, options))
       : await nextPins(ports, spec, held, options);
-  const prepared = { spec, templateHash: templateHashOf(spec.template), ...pins, ...orderOf(options) };
-  const restoresMark = held !== undefined && hasLostMark(held, prepared);
-  return ok(restoresMark ? { ...prepared, runsAgain: true } : prepared);
-}
-
-/**
- * Returns whether release 0.2.0 stored the declared template under its hash, but without the byte order mark of a
- * file or variable. The cohort compares only hashes, so it would ignore the declaration.
- */
-function hasLostMark(held: CurrentDeployment, { spec, templateHash }: PreparedSpec): boolean {
-  return (
-    templateHash === baseHash(held.templateHash) &&
-    JSON.stringify(spec.template).includes('"\ufeff') &&
-    templateHash !== templateHashOf(held.spec.template)
-  );
+  return ok({ spec, templateHash: templateHashOf(spec.template), ...pins, ...orderOf(options) });
 }

@@ -1,4 +1,4 @@
-/** Tests which Compose services become jobs, including after an upgrade. */
+/** Tests which Compose services become jobs. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../../../test/memory-node.ts";
 import type { DeploymentSpec } from "../../../../model/deployment/spec.ts";
@@ -47,30 +47,3 @@ test.each([
   const { migrate } = await declared(text);
   expect([migrate.job, migrate.template.restart]).toEqual([undefined, "never"]);
 });
-
-test.each([
-  ["no health check", "", ""],
-  ["an explicit timeout", "interval: 5s, timeout: 9s", "interval: 9s, timeout: 9s"],
-  ["the default timeout", "interval: 5s", "interval: 5s, timeout: 5s"],
-])(
-  "a service that 0.1.0 declared with %s becomes a job only with its next change",
-  async (_what, written, stored) => {
-    const release = (number: number, check: string, condition?: string): string => {
-      const healthcheck = check === "" ? "" : `, healthcheck: { test: [CMD, exit], ${check} }`;
-      return file(`restart: "no", environment: { RELEASE: "${number}" }${healthcheck}`, condition);
-    };
-    // With this condition the service is an ordinary deployment, as it was in 0.1.0.
-    const before = await declared(release(1, stored, "service_started"));
-    expect(before.migrate.job).toBeUndefined();
-
-    const after = await declared(release(1, written));
-    expect(after.out).toContain("shop/migrate: unchanged");
-    expect(after.migrate).toEqual(before.migrate);
-
-    expect((await declared(release(2, ""))).migrate.job).toMatchObject({ tries: 1 });
-    expect((await declared(release(2, ""))).out).toContain("shop/migrate: unchanged");
-    expect(JSON.parse((await node.muster("runs shop/migrate --json")).out).runs).toMatchObject([
-      { result: "ok" },
-    ]);
-  },
-);
