@@ -88,7 +88,7 @@ test("the limits reference matches the constants in the code", () => {
     "Pending writes per deployment": waitingRequestsMax,
     "Lifetime of an invite": inviteTtlMsMax,
     "Users with [access](access.md)": usersMax,
-    "User names that have had access, while a machine runs 0.4.0": accessNamesMax,
+    "User names with a grant or a remembered revocation": accessNamesMax,
     "Namespaces and [patterns](access.md#patterns) per grant": grantNamespacesMax,
     "Size of a backup file": backupBytesMax,
     "Replicas per deployment": replicasMax,

@@ -47,7 +47,7 @@ export interface AccessChange {
 
 /** Maximum number of users. There is a limit because each user has a socket on every node. */
 export const usersMax = 500;
-/** Maximum number of names in the fleet's access data. Revoked names are dropped long before, except beside 0.4.0. */
+/** Maximum number of names in the fleet's access data. Revoked names are dropped long before. */
 export const accessNamesMax = 4_000;
 export const grantNamespacesMax = 32;
 
