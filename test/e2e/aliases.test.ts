@@ -1,6 +1,7 @@
 /** Tests of alias maps, subdomains and allowed ports with real containers. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
+import { readIfExists } from "../../src/linux/files.ts";
 import { defined } from "../../src/model/assert.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
@@ -13,6 +14,8 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 
 const namespace = "aliases";
 const idle = `${drainOnTerm}; while :; do sleep 3600 & wait $!; done`;
+
+const isHttpd = (pid: number): boolean => readIfExists(`/proc/${pid}/comm`) === "httpd\n";
 
 describe.skipIf(missing.length > 0)("alias maps", () => {
   let fleet: Fleet;
@@ -38,7 +41,7 @@ describe.skipIf(missing.length > 0)("alias maps", () => {
     );
   /** Returns a command that runs a host program with a replica's network, host name and resolver files. */
   const inside = async (name: string, replica: number, ...command: readonly string[]): Promise<string[]> => {
-    const pid = Math.min(...containerOf(name, replica).pids);
+    const pid = defined(containerOf(name, replica).pids[0], "the first process");
     const directory = join(fleet.directory, `etc-${name}-${replica}`);
     for (const file of ["hosts", "resolv.conf"])
       await Bun.write(join(directory, file), await Bun.file(`/proc/${pid}/root/etc/${file}`).text());
@@ -124,9 +127,10 @@ describe.skipIf(missing.length > 0)("alias maps", () => {
     await apply([
       { name: "peer", replicas: 2, subdomain: "peers", private: true, aliases, initContainers: [init] },
     ]);
+    // A count of processes would not do: runc has three short-lived ones in the cgroup while it creates a container.
     await waitFor(
       "both init containers serve",
-      async () => fleet.containers("peer").filter(({ pids }) => pids.length >= 3).length === 2 || undefined,
+      () => fleet.containers("peer").filter(({ pids }) => pids.some(isHttpd)).length === 2,
     );
     for (const [own, other] of [
       [0, 1],
