@@ -11,6 +11,10 @@ import { musterCommand } from "../integration/muster-command.ts";
 import { shellArgs } from "./container-runtime-suite.ts";
 import { guardedSpec, runGuardSuite } from "./guard-suite.ts";
 
+/** Returns the PID of the guard that replaces `first`. The PID file is empty while a guard writes it, which reads as 0. */
+const untilNewGuard = (pid: () => number, first: number): Promise<number> =>
+  waitFor("a new guard runs", () => [pid()].find((one) => one !== first && one !== 0));
+
 async function setup() {
   const rig = makeProcessRig();
   const pathPrefix = join(rig.directory, "run.");
@@ -75,7 +79,7 @@ if (canRun("guard contract: process", processPrograms)) {
       await guard.hold("web-0-a", guard.now() - 60_000);
       await waitFor("the guard has exited", async () => (pidExists(first) ? undefined : true));
       await guard.hold("web-0-a", guard.now() + 3_600_000);
-      const next = await waitFor("a new guard runs", async () => (pid() === first ? undefined : pid()));
+      const next = await untilNewGuard(pid, first);
       expect(pidExists(next)).toBe(true);
     } finally {
       await dispose();
@@ -99,7 +103,7 @@ if (canRun("guard contract: process", processPrograms)) {
       await guard.hold("web-0-a", guard.now() + 3_600_000);
       const first = pid();
       process.kill(first, "SIGKILL");
-      const next = await waitFor("a new guard runs", async () => (pid() === first ? undefined : pid()));
+      const next = await untilNewGuard(pid, first);
       expect(readFileSync(`/proc/${next}/comm`, "utf8")).toBe("muster-guard\n");
     } finally {
       await dispose();
