@@ -165,12 +165,25 @@ execute() {
 # Sums the counts in the test runner's summary lines that end in the given word.
 counted() { sed -n "s/^ *\([0-9][0-9]*\) $1\$/\1/p" "$log" | awk '{ n += $1 } END { print n + 0 }'; }
 
-# Prints the start and location of each error in the test runner's output, and the names of the failed tests.
+# Prints each failed file with its failed tests, and with the start and location of its errors.
+# Tests that pass also print errors, and parallel files take turns in the output, so the lines are grouped by file.
 errors() {
-  awk '/^(error|[A-Za-z]*Error): / { left = 16 }
-    /^ +at / && left { print; left = 0 }
-    left > 1 && NF { print; left-- }
-    /^\(fail\) / && !seen[$0]++ || /\^ .* timed out/' "$log" | cut -c 1-300
+  awk 'function keep() { text[file] = text[file] "\n" $0 }
+    function blame() { if (!isFailed[file]++) order[++count] = file }
+    { sub(/^::group::/, "") }
+    /^[^ ]+\.test\.tsx?:$/ { file = $0; left = 0; next }
+    # The test runner ends with a list of the failed tests of all files.
+    /^[0-9]+ tests? failed:$/ { exit }
+    /^\(fail\) |^# Unhandled error|worker crashed/ { blame(); keep(); left = 0; next }
+    /\^ .* timed out/ { keep(); next }
+    # An error follows its source line and a caret, if the source is known.
+    isAfterCaret || /^(error|E[A-Z0-9]+|[A-Za-z]*(Error|Failure)): / { left = 16 }
+    { isAfterCaret = /^ *\^$/ }
+    /^ +at / && left { keep(); left = 0 }
+    /^\(pass\) / { left = 0 }
+    left > 1 && NF { keep(); left-- }
+    END { for (i = 1; i <= count; i++) print order[i] text[order[i]] }' "$log" | cut -c 1-300 | grep . ||
+    tail -n 20 "$log" | cut -c 1-300
 }
 
 # Counts a step as one pass or one failure.
@@ -238,9 +251,13 @@ part_of() {
   done
 }
 
-# Repeats the timeout of test/preload.ts, which applies only to the first test file in each process.
-bun_test=(bun test --timeout $((${LONG:-0} > 0 ? 2400000 * LONG : 600000)))
-# At its low priority, a simulation may get little CPU for many minutes.
+# After each file, Bun discards its modules, timers, servers, child processes and pending callbacks, so that none of
+# them can fail a later file. This mode keeps the global object, and is faster than plain --isolate.
+bun_test=(bun test --isolate=modules)
+# Tests with real processes mostly wait, so each file can also afford its own global object.
+bun_test_real=(bun test --isolate)
+# Isolation would make the simulations half again as slow, so test/preload.ts ends their timers with each file instead.
+# The timeout repeats that of the preload, which here applies only to the first file.
 bun_simulate=(bun test --timeout $((2400000 * (${LONG:-0} > 0 ? LONG : 1))))
 
 # Prints the files of test/smoke.txt that are in the given folder.
@@ -276,12 +293,12 @@ run() {
     all) for check in "${all_checks[@]}"; do run "$check"; done ;;
     smoke)
       mapfile -t files < <(smoke_files sim)
-      in_background suite smoke-sim "${bun_test[@]}" $reporter "${files[@]/#/./}"
+      in_background suite smoke-sim "${bun_simulate[@]}" $reporter "${files[@]/#/./}"
       mapfile -t files < <(smoke_files test)
       real+=("${files[@]}")
       ;;
     sample)
-      in_background suite scenarios "${bun_test[@]}" $reporter "${sample_files[@]}"
+      in_background suite scenarios "${bun_simulate[@]}" $reporter "${sample_files[@]}"
       in_background step storms bun sim/main.ts --seeds 3
       in_background step year bun sim/main.ts --years 1 --seeds 1
       ;;
@@ -297,13 +314,13 @@ run() {
     cross) step cross bun run scripts/build.ts --target "$other" ;;
     # The leading ./ makes each argument a path. Without it, bun test uses a filter that also matches files elsewhere.
     # In short tests, the last tier of the JIT compiler costs more time than it saves.
-    unit) BUN_JSC_useFTLJIT=$((${LONG:-0} > 0)) suite unit "${bun_test[@]}" $reporter --parallel${unit_workers:+=$unit_workers} --no-isolate ./src ./examples ;;
+    unit) BUN_JSC_useFTLJIT=$((${LONG:-0} > 0)) suite unit "${bun_test[@]}" $reporter --parallel${unit_workers:+=$unit_workers} ./src ./examples ;;
     house) suite house "${bun_test[@]}" $reporter ./test/*.test.ts ./test/releases ;;
     simulation) in_background suite simulation "${bun_simulate[@]}" --aot ./sim ;;
     fleets) in_background step fleets bun --no-orphans scripts/fleets.ts ;;
     years) in_background step years bun --no-orphans scripts/years.ts ;;
     # Each file boots several systems, so the files run one at a time.
-    servers) suite servers "${bun_test[@]}" ./test/servers/*.test.ts ;;
+    servers) suite servers "${bun_test_real[@]}" ./test/servers/*.test.ts ;;
     contract | integration | e2e) real+=("test/$1"/*.test.ts) ;;
     *)
       for file in test/{contract,integration,e2e}/*.test.ts; do
@@ -331,16 +348,16 @@ run_real() {
     while :; do :; done &
     load=$!
   fi
-  execute real "${shared_lab[@]}" "${bun_test[@]}" --parallel="$lanes" --files-from="$queue" \
+  execute real "${shared_lab[@]}" "${bun_test_real[@]}" --parallel="$lanes" --files-from="$queue" \
     --timings=test/timings.json ${TIMINGS:+--update-timings} --reporter=junit --reporter-outfile="$logs/real.xml" |
     announce_files "$(wc -l <"$queue")"
   count_suite real
   # A long run repeats the fleet, kill and volume-move tests over the WebSocket transport.
   if [ -n "$load" ] && grep -E '/e2e/(fleet|death|agent-kill|moving-power)\.' "$queue" >"$queue.websocket"; then
-    suite websocket env LAB_TRANSPORT=websocket 'no_proxy=*' "${bun_test[@]}" --parallel="$lanes" --files-from="$queue.websocket"
+    suite websocket env LAB_TRANSPORT=websocket 'no_proxy=*' "${bun_test_real[@]}" --parallel="$lanes" --files-from="$queue.websocket"
   fi
   [ -z "$load" ] || kill "$load"
-  [[ " ${real[*]} " != *" $alone "* ]] || suite real-alone "${bun_test[@]}" "./$alone"
+  [[ " ${real[*]} " != *" $alone "* ]] || suite real-alone "${bun_test_real[@]}" "./$alone"
 }
 
 real=()

@@ -1,10 +1,21 @@
-/** The settings of all tests. bunfig.toml has Bun load this file before each test file. */
+/**
+ * The settings of all tests. bunfig.toml has Bun load this file before each isolated test file. Without `--isolate`,
+ * Bun loads it once, and the timeout applies only to the first file.
+ */
 import { setDefaultTimeout } from "bun:test";
+import { join } from "node:path";
 import * as fc from "fast-check";
+import { confineTimersToFile } from "./file-timers.ts";
 import { rounds, runSeed } from "./rounds.ts";
 
+const isSimulation = Bun.main.startsWith(join(import.meta.dir, "../sim/"));
+
+// The simulations run without `--isolate`, because they need the code that the JIT compiler made for earlier files.
+if (isSimulation) confineTimersToFile();
+
 // The timeout only detects hangs, so no test sets its own.
-setDefaultTimeout(rounds(600_000, 2_400_000));
+// A simulation runs at low priority, and may get little CPU for many minutes.
+setDefaultTimeout(rounds(isSimulation ? 2_400_000 : 600_000, 2_400_000));
 
 // All property tests use the run's seed.
 fc.configureGlobal({ seed: runSeed });

@@ -173,6 +173,62 @@ test("a failed quick check is repeated at the end, and fails the run", () => {
   expect(out).toMatch(/what failed, and why\n.*lint.*\na\.ts:1\n[^]*\n10 passed, 1 failed\n$/);
 });
 
+test("a failed suite is repeated with the errors of its failed files, and without those of other files", () => {
+  const output = [
+    [
+      "test/passes.test.ts:",
+      "9 | controller.error(reason);",
+      "     ^",
+      "error: broken",
+      "    at pull (a.ts:9:5)",
+    ],
+    ["test/fails.test.ts:", "ENOENT: no such file", '  path: "/proc/7"', "    at inside (b.ts:4:1)"],
+    ["test/passes.test.ts:", "error: broken", "(pass) resumes [1ms]"],
+    [
+      "test/fails.test.ts:",
+      "(fail) peers [2ms]",
+      "3 | throw refusal;",
+      "   ^",
+      "Refusal: no",
+      "(fail) ports [3ms]",
+    ],
+    ["test/loads.test.ts:", "# Unhandled error between tests", "TypeError: at load", "    at c.ts:1:1"],
+    ["test/exits.test.ts:", "✗ test/exits.test.ts (worker crashed: exit code 3)"],
+    [
+      "test/passes.test.ts:",
+      "(pass) stalls [1ms]",
+      "2 tests failed:",
+      "(fail) peers [2ms]",
+      "(fail) ports [3ms]",
+    ],
+  ];
+  writeFileSync(at("output"), `${output.flat().join("\n")}\n`);
+  const { out } = run("check.sh unit", { bun: `${fakeBun}\n[ "$1" != test ] || { cat output; exit 1; }` });
+  expect(/^--- unit\n([^]*?)\n\n/m.exec(out)?.[1]?.split("\n")).toEqual([
+    ...["test/fails.test.ts:", "ENOENT: no such file", '  path: "/proc/7"', "    at inside (b.ts:4:1)"],
+    ...["(fail) peers [2ms]", "Refusal: no", "(fail) ports [3ms]"],
+    ...["test/loads.test.ts:", "# Unhandled error between tests", "TypeError: at load", "    at c.ts:1:1"],
+    ...["test/exits.test.ts:", "✗ test/exits.test.ts (worker crashed: exit code 3)"],
+  ]);
+});
+
+test("a suite that fails outside its files is repeated with the end of its output", () => {
+  const { out } = run("check.sh unit", { bun: `${fakeBun}\n[ "$1" != test ] || { echo panic; exit 1; }` });
+  expect(out).toMatch(/^--- unit\n[^]*^panic$/m);
+});
+
+// test/isolation.test.ts checks the effect of these flags.
+test.each(["check.sh", ".ci/run", "check.sh servers"])(
+  "%s isolates the files of every suite but the simulations",
+  (command) => {
+    const suites = run(command).calls.match(/\bbun test (?!.* \.\/sim\b).*/g) ?? [];
+    expect(suites).not.toBeEmpty();
+    expect(
+      suites.filter((one) => !/^bun test --isolate(=modules)? /.test(one) || one.includes("--no-isolate")),
+    ).toEqual([]);
+  },
+);
+
 test("no further check starts after Ctrl-C", () => {
   const { code, calls } = run("check.sh quick", { bun: `[ "$1" != fmt ] || kill -INT $PPID\n${fakeBun}` });
   expect(code).toBe(130);

@@ -75,6 +75,14 @@ test("no test has a timeout of its own", () => {
   expect(breaches, hint).toEqual([]);
 });
 
+test("a simulation leaves no child process or server to the next file", () => {
+  const hint = "Simulations are not isolated. Declare it with `using`, which ends it with the test.";
+  const simulations = code.filter((path) => path.startsWith("sim/"));
+  const unowned =
+    /(?<!\busing \w+ = (?:await )?)\bBun\.(spawn|serve|listen|udpSocket)\(|"node:(child_process|net|http)"/;
+  expect(linesWith(simulations, unowned), hint).toEqual([]);
+});
+
 test("tests draw random numbers from a seed", () => {
   expect(linesWith(tests, /\bMath\.random\b/), "Use createRng(runSeed).").toEqual([]);
 });

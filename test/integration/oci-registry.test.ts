@@ -79,8 +79,6 @@ describe.skipIf(isSkipped)("registries", () => {
       hostname: "127.0.0.1",
       port: 0,
       idleTimeout: 0,
-      // One test aborts a response on purpose.
-      error: () => new Response(null, { status: 500 }),
       fetch: (request) => {
         requests.push(request);
         const path = new URL(request.url).pathname.replace("/v2/lie/app", "");
@@ -263,7 +261,8 @@ describe.skipIf(isSkipped)("registries", () => {
           else {
             // A client that has not read the first piece yet can lose it with the connection.
             await waitFor("the first piece is stored", async () => (await readdir(staging)).some(isHalf));
-            controller.error(new Error("broken"));
+            // Bun.serve would print a reason as an error, which looks like the cause of a failure in the log.
+            controller.error(undefined);
           }
           isFirst = false;
         },
