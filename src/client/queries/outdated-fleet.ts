@@ -17,7 +17,9 @@ export function outdatedFleetProblem(nodes: readonly NodeView[]): OutdatedFleet 
 
 /** Judges an agent by its version alone, because an outdated agent may lack the route that lists nodes. */
 export function outdatedAgentProblem(version: string): OutdatedFleet | undefined {
-  return Bun.semver.order(version, oldestRelease) < 0 ? tooOld("the agent", version) : undefined;
+  // A range matches no version with a suffix such as `-dev`.
+  const isOld = Bun.semver.satisfies(version.replace(/-.*/, ""), `<${oldestRelease}`);
+  return isOld ? tooOld("the agent", version) : undefined;
 }
 
 function tooOld(machine: string, version: string): OutdatedFleet {
