@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
-import { round } from "../../addons/gitops/round.ts";
+import { round } from "./round.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 
 let node: MemoryNode;
