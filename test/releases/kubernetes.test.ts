@@ -136,18 +136,19 @@ describe.each(Object.entries(recording))("objects of %s", (version, { stored, re
       ).toHaveLength(1);
   });
 
-  test.skipIf(isLast)("a value that is now refused blocks only a new pod template", async () => {
-    const scaled = edited("Deployment", "odd", '"spec":{', '"spec":{"replicas":2,');
-    expect(await apply(scaled, service("", "odd"))).toContain("the pods keep running");
-    expect(await view("odd")).toMatchObject({
-      templateHash: first.hashes["odd"],
-      spec: { replicas: 2, aliasMaps: [{ name: "odd" }] },
+  if (!isLast)
+    test("a value that is now refused blocks only a new pod template", async () => {
+      const scaled = edited("Deployment", "odd", '"spec":{', '"spec":{"replicas":2,');
+      expect(await apply(scaled, service("", "odd"))).toContain("the pods keep running");
+      expect(await view("odd")).toMatchObject({
+        templateHash: first.hashes["odd"],
+        spec: { replicas: 2, aliasMaps: [{ name: "odd" }] },
+      });
+      expect(await attempt(restarted("Deployment", "odd"))).toMatchObject({
+        code: 1,
+        errors: expect.stringContaining("needs a directory"),
+      });
     });
-    expect(await attempt(restarted("Deployment", "odd"))).toMatchObject({
-      code: 1,
-      errors: expect.stringContaining("needs a directory"),
-    });
-  });
 
   test("a workload that lacks a Secret keeps running, and still follows its Services", async () => {
     const store = openObjectStore(client, console.error);
