@@ -17,6 +17,7 @@ export async function offersOf({ prints, socketPath }: Program): Promise<readonl
   const api = await fetch("http://muster/v1/openapi.json", { unix: socketPath });
   const lines = [
     ...(await commandsBelow([], prints)),
+    ...(await hiddenAliases(prints)),
     ...manifestFields(v.parse(v.array(fieldSchema), JSON.parse(fields))),
     ...v
       .parse(v.array(v.object({ setting: v.string() })), JSON.parse(settings))
@@ -24,6 +25,12 @@ export async function offersOf({ prints, socketPath }: Program): Promise<readonl
     ...routesOf(v.parse(apiSchema, await api.json())),
   ];
   return [...new Set(lines)].toSorted();
+}
+
+/** Returns the lines of the commands that still work but that `muster --help` does not list. */
+async function hiddenAliases(prints: Program["prints"]): Promise<readonly string[]> {
+  const exists = /^Usage: muster (entrance|ingress)/.test(await prints("entrance", "--help"));
+  return exists ? commandsBelow(["entrance"], prints) : [];
 }
 
 async function commandsBelow(
