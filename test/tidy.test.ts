@@ -5,6 +5,8 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { basename, dirname, join, normalize } from "node:path";
+import { oldestProtocol } from "../src/model/fleet/protocol.ts";
+import { releases } from "./releases/releases.ts";
 import { code, isTest, linesWith, list, root, textOf, texts } from "./tree.ts";
 
 const self = "test/tidy.test.ts";
@@ -333,6 +335,33 @@ test("errorMessage and sleep have no copies", () => {
 
 test("the program imports nothing from a testing/ folder", () => {
   expect(importChains(/^src\/main\.ts$/, /\/testing\//)).toEqual([]);
+});
+
+const shippedSources = code.filter(
+  (path) => path.startsWith("src/") && !isTest(path) && !path.includes("/testing/"),
+);
+
+test("only the migrations and the protocol's file name a release", () => {
+  const files = shippedSources.filter(
+    (path) => !/^src\/(migrations\/|model\/fleet\/protocol\.ts$)/.test(path),
+  );
+  const versions = releases.map(({ version }) => RegExp.escape(version)).join("|");
+  // The lookarounds exclude IP addresses.
+  const pattern = new RegExp(`(?<![\\d.])(${versions})(?!\\.?\\d)|\\bMuster \\d+\\.\\d`);
+  const advice = "Describe the shape of the data, or use `oldestRelease`. Old rows belong in src/migrations.";
+  expect(linesWith(files, pattern), advice).toEqual([]);
+});
+
+test("no gate names a protocol version that every member has", () => {
+  const version = `(${Array.from({ length: oldestProtocol }, (_, at) => at + 1).join("|")})\\b`;
+  const calls = new RegExp(
+    `\\b(behind\\(|(isBehind|outdatedNodeNames|supportsProtocol)\\(.*, )${version}\\)`,
+  );
+  const constants = new RegExp(`(\\bsince: |Since = )${version}`);
+  expect([
+    ...linesWith(shippedSources, calls),
+    ...linesWith(["src/model/fleet/protocol.ts"], constants),
+  ]).toEqual([]);
 });
 
 test("only libc.ts calls dlopen", () => {

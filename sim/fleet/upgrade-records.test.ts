@@ -1,4 +1,4 @@
-/** Migration of the directory rows that 0.1.0 or 0.2.0 wrote to disk. */
+/** An agent works with the directory rows that src/migrations has converted. */
 import { expect, test } from "bun:test";
 import { recordSchema } from "../../src/core/directory/kinds/record-schema.ts";
 import { entriesIn } from "../../src/core/directory/record.ts";

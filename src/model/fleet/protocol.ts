@@ -44,9 +44,6 @@ export interface Addition {
  */
 export const additions: Addition[] = [];
 
-/** The protocol version that added lease durations. */
-export const longLeasesSince = 5;
-
 /**
  * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at
  * all.

@@ -27,7 +27,7 @@ export interface QuorumCheck {
 export interface QuorumOptions {
   /** Further nodes to ask. */
   readonly others?: readonly NodeId[];
-  /** Each node that responds has stored this reservation, unless it runs 0.4.0. */
+  /** Each node that responds has stored this reservation. */
   readonly reserve?: Reservation;
 }
 

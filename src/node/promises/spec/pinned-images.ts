@@ -196,8 +196,8 @@ async function pullPinned(
 }
 
 /**
- * Adds pins to a promise table record that was written by a Muster release without pins. The record has the
- * image digests, and the image store knows where each image came from.
+ * Adds the pins that a stored promise lacks. The record has the image digests, but only the image store knows where
+ * each image came from, so a migration cannot do this.
  */
 export async function withPins(images: Images, record: PromiseTableRecord): Promise<PromiseTableRecord> {
   if (record.kind !== "promise" || !needsImages(record.terms.template)) return record;

@@ -51,7 +51,7 @@ test.each<[string, string | ((path: string) => unknown)]>([
   ["a repeated key, from line 5", specOf("{ env: [A=1], env: [A=2] }")],
   ["expected one YAML document", `${plain}---\n${plain}`],
   ["malformed JSON or YAML", "[".repeat(100_000)],
-  ["cdiVersion: expected a version such as 0.5.0 or 1.1.0", plain.replace("0.7.0", "2.0.0")],
+  ["cdiVersion: expected a version such as 1.1.0", plain.replace("0.7.0", "2.0.0")],
   ["kind: expected VENDOR/CLASS, such as nvidia.com/gpu", specOf("{ env: [A=1] }", "", "gpu")],
   ["devices is missing", "cdiVersion: 0.5.0\nkind: example.com/gpu"],
   ["devices: two devices have one name", `${plain}- { name: "0", containerEdits: { env: [A=2] } }`],

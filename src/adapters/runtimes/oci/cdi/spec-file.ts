@@ -68,7 +68,7 @@ const editsSchema = v.strictObject({
 });
 
 const specSchema = v.strictObject({
-  cdiVersion: matching(/^v?[01]\.\d+\.\d+$/, "a version such as 0.5.0 or 1.1.0"),
+  cdiVersion: matching(/^v?[01]\.\d+\.\d+$/, "a version such as 1.1.0"),
   kind: matching(cdiKindPattern, "VENDOR/CLASS, such as nvidia.com/gpu"),
   annotations: v.nullish(v.unknown()),
   devices: v.pipe(
