@@ -1,9 +1,10 @@
 /** Applies unchanged files to deployments that are stored in another form, as a user and through GitOps. */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { round } from "./round.ts";
 import { MusterClient } from "../../client/muster-client.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -68,6 +69,7 @@ describe.each([
 
   test.each([
     ["a service", "image: web"],
+    ["a host process", "runtime: process, image: none, command: [/bin/true]"],
     ["a finished job", "image: job, job: {}"],
     ["a service with a secret", "image: web, files: [{path: /key, content: word, secret: true}]"],
   ])("keeps the restart label of %s until its template changes", async (_what, keys) => {
@@ -86,6 +88,18 @@ test("plan shows no change to a migration that is no job, and an apply of only t
   const { spec } = await view("migrate");
   expect((await node.muster("plan -f - migrate", project(release(1)))).code).toBe(0);
   await apply(project(release(1)), " migrate");
+  expect((await view("migrate")).spec).toEqual(spec);
+});
+
+test("apply changes nothing if it cannot read a migration", async () => {
+  await apply(plainProject(release(1)));
+  const { spec } = await view("migrate");
+  using _read = spyOn(MusterClient.prototype, "inspect").mockImplementationOnce(async (key) => {
+    expect(key.name).toBe("migrate");
+    throw new ProblemError({ code: "no-quorum", message: "no quorum" });
+  });
+  const { code, errors } = await node.muster("apply -f - migrate", project(release(1)));
+  expect([code === 0, errors]).toEqual([false, expect.stringContaining("no quorum")]);
   expect((await view("migrate")).spec).toEqual(spec);
 });
 

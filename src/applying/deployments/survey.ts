@@ -40,8 +40,7 @@ import { editorNotes } from "./notes/editors.ts";
 import { guestNotes } from "./notes/guests.ts";
 import { refuseRenamedVolumes } from "./renamed-volumes.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
-import { allVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
-import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { ignoreNotFound, ignoreRefusal } from "../../model/problems/problem.ts";
 import { currentRemarks } from "./notes/remarks.ts";
 import { sleepNotes } from "./notes/sleep.ts";
 
@@ -147,15 +146,14 @@ export async function survey(
   return { specs, left, views, there, quota, sequence, hosts, tagsOf, notesOf };
 }
 
-/** Reads the active deployments whose images or volumes are compared with those of `specs`. */
+/** Reads the active deployments of `specs`. A job must not count as new after a failed read, or it could run again. */
 async function currentViews(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
 ): Promise<ReadonlyMap<string, DeploymentView>> {
-  const compared = specs.filter(
-    ({ template }) => imagesOf(template).length + allVolumeMountsOf(template).length > 0,
+  const views = await Promise.all(
+    specs.map((spec) => client.inspect(spec).catch(spec.job === undefined ? ignoreRefusal : ignoreNotFound)),
   );
-  const views = await Promise.all(compared.map((spec) => client.inspect(spec).catch(ignoreRefusal)));
   return new Map(
     views.flatMap((view) => (view?.status === "active" ? [[deploymentName(view), view] as const] : [])),
   );
