@@ -39,7 +39,7 @@ function statusOf(machine: number): IngressControllerStatus {
   const counters = {
     requests: 100 * machine,
     clientErrors: 1,
-    // The first machine runs the ingress of 0.3.0.
+    // A counter may be absent.
     ...(machine === 1 ? {} : { abandoned: 4 }),
     errors: machine,
     meanMs: 10 * machine,

@@ -174,17 +174,9 @@ test.each([
   },
 );
 
-test("the server of 0.4.0 can use new credentials, and pods keep a self-signed ca.crt of that release", async () => {
+test("pods keep a stored certificate that is self-signed as their ca.crt", async () => {
   const stored = await operator.documents.get({ namespace: "muster", name: "pod-api.shop" });
   const credentials = JSON.parse(stored?.content ?? "");
-  await using old = Bun.serve({
-    hostname: "127.0.0.1",
-    port: 0,
-    tls: { key: credentials.tlsKey, cert: credentials.certificate },
-    fetch: () => new Response("ok"),
-  });
-  for (const ca of [certificate, credentials.certificate])
-    expect(await (await fetch(old.url, { tls: { ca } })).text()).toBe("ok");
   const own = new X509Certificate(selfSigned("kubernetes")).toString();
   expect(caOf({ ...credentials, certificate: own })).toBe(own);
 });

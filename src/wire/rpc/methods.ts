@@ -90,7 +90,6 @@ const prepareRequestSchema = v.object({
   replaces: promiseIdSchema,
   storage: v.exactOptional(storageNeedSchema),
   userNeeds: v.exactOptional(userNeedsSchema),
-  isStandby: v.exactOptional(v.literal(true)),
   name: v.exactOptional(deploymentNameSchema),
   place: v.exactOptional(placeSchema),
 });
