@@ -177,19 +177,68 @@ describe.each(Object.entries(recording))("objects of %s", (version, { stored, re
   });
 });
 
-test.each([
-  ["variable", edited("ConfigMap", "conf", "red", "pink"), "pink"],
-  ["node port", edited("Service", "site", "30080", "30081"), '"published":[30081]'],
-])("a changed %s gives a workload of 0.3.0 today's translation", async (_name, changed, expected) => {
+/** Starts a node with the documents of 0.3.0, and with one of its workloads. */
+async function withOldWorkload(name: string) {
   const node = await createMemoryNode();
-  await using _ = { [Symbol.asyncDispose]: () => node.close() };
   const client = new MusterClient(node.socketPath);
   const { documents, specs } = defined(recording["0.3.0"], "the recording").stored;
   for (const document of documents) await client.documents.put(document, { createOnly: true });
-  for (const spec of specs.filter(({ name }) => name === "site"))
-    await client.declare(spec, { createOnly: true });
-  expect(await node.muster("apply -n shop -f -", JSON.stringify(changed))).toMatchObject({ code: 0 });
-  const { spec } = await client.inspect({ namespace: "shop", name: "site" });
-  expect(objectInDeployment(spec)?.translation).toBe(3);
-  expect(JSON.stringify(spec)).toContain(expected);
+  const stored = defined(
+    specs.find((one) => one.name === name),
+    name,
+  );
+  await client.declare(stored, { createOnly: true });
+  return {
+    client,
+    stored,
+    async apply(changed: KubernetesObject) {
+      expect(await node.muster("apply -n shop -f -", JSON.stringify(changed))).toMatchObject({ code: 0 });
+    },
+    async expectTranslated(text: string) {
+      const { spec } = await client.inspect(stored);
+      expect(objectInDeployment(spec)?.translation).toBe(3);
+      expect(JSON.stringify(spec.template) + JSON.stringify(spec.aliasMaps)).toContain(text);
+    },
+    [Symbol.asyncDispose]: () => node.close(),
+  };
+}
+
+const cronJobWith = (fields: string) =>
+  edited("CronJob", "cronjob", '"jobTemplate":{"spec":{', `"jobTemplate":{"spec":{${fields},`);
+
+test.each([
+  ["variable", "site", edited("ConfigMap", "conf", "red", "pink"), "pink"],
+  ["node port", "site", edited("Service", "site", "30080", "30081"), '"published":[30081]'],
+  ["backoff limit", "cronjob", cronJobWith('"backoffLimit":0'), '"restart":"never"'],
+  [
+    "completion mode",
+    "cronjob",
+    cronJobWith('"completionMode":"Indexed","completions":3'),
+    '"JOB_COMPLETION_INDEX"',
+  ],
+])("a changed %s gives a workload of 0.3.0 today's translation", async (_what, name, changed, expected) => {
+  await using old = await withOldWorkload(name);
+  await old.apply(changed);
+  await old.expectTranslated(expected);
+});
+
+test("a ConfigMap that Helm replaces as a hook reaches a workload of 0.3.0", async () => {
+  await using old = await withOldWorkload("site");
+  const changed = edited("ConfigMap", "conf", "red", "pink");
+  const metadata = { ...changed.metadata, annotations: { "helm.sh/hook": "pre-upgrade" } };
+  const store = openObjectStore(old.client, console.error);
+  await store.delete(keyOf(changed));
+  await store.write(keyOf(changed), () => ({ object: { ...changed, metadata } }));
+  await store.close();
+  await reconcile(old.client, "shop");
+  await old.expectTranslated("pink");
+});
+
+test("an apply restores the image of a kept template that was changed directly", async () => {
+  await using old = await withOldWorkload("daemonset");
+  const { template } = old.stored;
+  const containers = template.containers.map((one) => ({ ...one, image: "job" }));
+  await old.client.declare({ ...old.stored, template: { ...template, containers } }, { createOnly: false });
+  await old.apply(edited("DaemonSet", "daemonset"));
+  await old.expectTranslated('"image":"web"');
 });

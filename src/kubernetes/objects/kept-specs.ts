@@ -1,6 +1,5 @@
 /** Decides which workloads keep the template of an earlier translation: see translate/kept-template.ts. */
 import { templateHashOf } from "../../wire/encoding/digest.ts";
-import { hookAnnotation } from "../files/skipped.ts";
 import { keyOf, type KubernetesObject } from "../object.ts";
 import { isWorkload } from "../resources.ts";
 import { Field } from "../translate/field.ts";
@@ -50,8 +49,6 @@ export function outdatedBy(
 ): readonly string[] | undefined {
   if (object.kind !== "ConfigMap" && object.kind !== "Secret") return undefined;
   const current = snapshot.get(keyOf(object));
-  // Helm deletes and creates a hook in each upgrade.
-  if (current === undefined && object.metadata.annotations?.[hookAnnotation] !== undefined) return undefined;
   const names = new Set(current?.outdates);
   for (const { object: workload, translation } of snapshot.objects) {
     if (!isWorkload(workload) || translation === currentTranslation || !uses(workload, object)) continue;

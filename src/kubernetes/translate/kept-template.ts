@@ -4,7 +4,7 @@
  */
 import type { DeploymentSpec, ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { withoutDocument } from "../../model/deployment/template-document.ts";
-import { allVolumeMountsOf, portsOf } from "../../model/deployment/template.ts";
+import { allVolumeMountsOf, imagesOf, portsOf } from "../../model/deployment/template.ts";
 import { isMap } from "../../model/is-map.ts";
 import { specProblem } from "../../model/permissions/confinement.ts";
 import { withCurrentSets } from "../../model/storage/config-set.ts";
@@ -25,12 +25,15 @@ const templateFields = [
   "terminationGracePeriodSeconds",
 ];
 
-/** Returns whether another object of the workload has changed in a way that its kept template cannot follow. */
+/** Returns whether something outside the workload's pod template has changed, which its kept template cannot follow. */
 export function isOutdated({ spec, runsOnce, hasOldValues }: KeptSpec, wanted: DeploymentSpec): boolean {
   const partsOf = (template: ReplicaTemplate): unknown => [
     template.labels[tokenLabel],
     specProblem({ ...wanted, template }) === undefined,
     template.copies,
+    imagesOf(template).toSorted(),
+    // A CronJob's settings are outside its pod template.
+    wanted.job && [template.restart, template.containers.map(({ env }) => "JOB_COMPLETION_INDEX" in env)],
     portsOf(template).filter(({ published }) => published !== undefined),
     allVolumeMountsOf(template).map(({ volume, from }) => [volume, from]),
   ];
