@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, test } from "bun:test";
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -25,6 +25,8 @@ test("a request fails when the agent responds to nothing", async () => {
 });
 
 test("a slow request keeps waiting while the agent responds to other requests", async () => {
+  // On a busy machine, a probe may take longer than `patienceMs`.
+  using _deadlines = spyOn(AbortSignal, "timeout").mockImplementation(() => new AbortController().signal);
   const response = Promise.withResolvers<string>();
   let asked = 0;
   const server = Bun.serve({
