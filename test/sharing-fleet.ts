@@ -4,6 +4,7 @@ import { MemoryNetwork, perfectLink } from "../src/adapters/transports/memory-ne
 import { MemoryTransport } from "../src/adapters/transports/memory-transport.ts";
 import { nearestIds } from "../src/core/directory/nearest-nodes.ts";
 import { createRng } from "../src/core/rng.ts";
+import { protocolVersions } from "../src/model/fleet/protocol.ts";
 import type { MemberRecord } from "../src/model/fleet/member.ts";
 import type { NodeId } from "../src/model/ids.ts";
 import {
@@ -99,7 +100,7 @@ export class SharingFleet {
 }
 
 function recordOf(id: NodeId): MemberRecord {
-  const meta = { freeCpuMillis: 0, freeMemoryBytes: 0, protocolVersions: [4, 5] } as const;
+  const meta = { freeCpuMillis: 0, freeMemoryBytes: 0, protocolVersions };
   return { ...peer(id), name: `n${Number.parseInt(id, 16)}`, status: "alive", incarnation: 1, meta };
 }
 

@@ -81,7 +81,12 @@ describe.each([
     const { late, lost } = await forgetWithLateMember();
     const { call } = await withoutAgent(lost);
     const payload = encode(relayRequest(methods.keys.name, {}));
-    const response = await call(late, "relay.passed-on", { from: world.node(2).id, name: "detour", payload });
+    const response = await call(late, "relay.passed-on", {
+      from: world.node(2).id,
+      name: "detour",
+      payload,
+      relayKeys: [],
+    });
     expect(response).not.toContain(newestKeys().datagramKey);
     expect(response).toContain("newest keys");
   });

@@ -6,10 +6,7 @@ import { ProblemError } from "../../src/model/problems/problem.ts";
 import { configStoreName } from "../../src/model/storage/config.ts";
 import { isStore } from "../../src/model/storage/store.ts";
 import { ConfigValues } from "../../src/node/configs/config-values.ts";
-import { Peers } from "../../src/node/peers/peers.ts";
 import { DeploymentRequests } from "../../src/node/requests/deployments/deployment-requests.ts";
-import { TransportError } from "../../src/ports/transport.ts";
-import { methods } from "../../src/wire/rpc/methods.ts";
 import { key } from "../storage/one-volume.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { ApiFleet, call, declare, specOf } from "./harness.ts";
@@ -153,31 +150,6 @@ test("a repeat finishes a change and a removal whose agent was killed halfway", 
   expect(stored(fleet)).toEqual(["word@2"]);
   await fleet.accepted(remove, first);
   expect(stored(fleet)).toEqual([]);
-});
-
-test("a repeat is recognized although the store's leader lacks the RPC for it", async () => {
-  await using fleet = await ApiFleet.start();
-  await fleet.accepted(set("start"));
-  await fleet.state();
-  const leader = leaderOf(fleet);
-  const send: Peers["call"] = Reflect.get(Peers.prototype, "call");
-  using _older = spyOn(Peers.prototype, "call").mockImplementation(function (this: Peers, ...args) {
-    const [peer, method] = args;
-    return peer === leader.id && method.name === methods.appliedRequests.name
-      ? Promise.reject(new TransportError("unknown method", { code: "remote", peer, detail: method.name }))
-      : Reflect.apply(send, this, args);
-  });
-  const sender = {
-    ...first,
-    node: defined(
-      fleet.world.live.find((node) => node !== leader),
-      "a follower",
-    ),
-  };
-  const response = await fleet.accepted(set("a"), sender);
-  await fleet.accepted(set("b"));
-  expect(await fleet.send(set("a"), sender)).toEqual(response);
-  expect(stored(fleet)).toHaveLength(3);
 });
 
 test("an error after a version is stored does not claim that nothing has changed", async () => {

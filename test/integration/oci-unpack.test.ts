@@ -297,7 +297,7 @@ test.skipIf(isSkipped)("the unpack process exits with the agent that started it"
     // The pipe has no writer, so the child blocks forever.
     const blobPath = join(directory, "blob");
     await run("mkfifo", blobPath);
-    const request = { blobPath, directory, diffId: "", bytesMax: 1, entriesMax: 1 };
+    const request = { blobPath, directory, diffId: "", bytesMax: 1, entriesMax: 1, emptiesDevices: false };
     const command = JSON.stringify([...unpackCommand, JSON.stringify(request)]);
     const source = `console.log(Bun.spawn(${command}).pid); setInterval(() => {}, 1000);`;
     const agent = Bun.spawn([process.execPath, "-e", source], { stdout: "pipe" });
