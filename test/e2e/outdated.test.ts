@@ -89,7 +89,7 @@ test.skipIf(isSkipped)(
 
     // This PATH has no ssh, which a refused command does not need.
     const environment = { ...lab.environment("n1"), PATH: lab.directory };
-    for (const line of ["nodes", "node upgrade n1", "node add n1", "apply -f -", "volume snapshot db"]) {
+    for (const line of ["nodes", "node upgrade n1", "node add n1", "apply -f -", "volume export db -"]) {
       const { code, errors } = await run(
         [binaryPath, ...line.split(" ")],
         environment,
