@@ -11,8 +11,8 @@ export const namespaces: readonly Regression[] = [
         replacement: "wanted",
       },
     ],
-    testFile: "./sim/network/namespace-reuse.test.ts",
-    testName: "has its own ID from its first replica on",
+    testFile: "./src/node/fleet/namespaces.test.ts",
+    testName: "collides with another's gets the next one",
   },
   {
     bug: "a replica starts before its node knows the namespace's network ID",

@@ -99,7 +99,9 @@ test("a new namespace is registered as closed, and an existing one is unchanged"
 test("a namespace whose network number collides with another's gets the next one", async () => {
   const names = ["shop", "team-8134"];
   expect(new Set(names.map(namespaceNumberOf)).size).toBe(1);
-  const { namespaces } = fleet(new Map([["shop", 1]]));
+  const { namespaces, membership } = fleet(new Map([["shop", 1]]));
+  // A settled node would also resolve the collision afterwards.
+  membership.isSettled = false;
   expect(await namespaces.admit("team-8134")).toBeUndefined();
   expect(new Set(namespaces.networkIds.values()).size).toBe(2);
 });
