@@ -175,6 +175,8 @@ export interface InstanceReport {
   readonly sealedOutput?: string;
   /** Set in the last report of a job's try that never started a container, so that the try is not counted. */
   readonly isUnstarted?: true;
+  /** The image's `VOLUME` paths that the template does not mount. Their files tie the replica to its node. */
+  readonly unnamedData?: readonly string[];
   /** The replica's network details. */
   readonly network?: ReplicaNetwork;
   /** The problems that the replica reports through the API. Absent if there are none. */

@@ -20,7 +20,7 @@ export const oldestRelease = "0.5.0";
  * The lowest and highest protocol versions that this release supports. Each node gossips its own range.
  * Version 6 is frozen (test/releases), so additions belong to version 7.
  */
-export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 6];
+export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 7];
 
 /** A feature that is newer than `oldestProtocol`, with a function that returns whether the feature is used. */
 export interface Addition {

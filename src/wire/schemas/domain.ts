@@ -211,6 +211,7 @@ export const reportSchema = v.object({
   network: v.exactOptional(networkSchema),
   sealedOutput: v.exactOptional(sealedOutputSchema),
   isUnstarted: v.exactOptional(v.literal(true)),
+  unnamedData: v.exactOptional(v.pipe(v.array(v.pipe(v.string(), v.maxLength(4_096))), v.maxLength(64))),
   problems: v.exactOptional(reportedProblemsSchema),
   warnings: v.exactOptional(warningsSchema),
   sleep: v.exactOptional(sleepStatusSchema),

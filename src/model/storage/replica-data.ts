@@ -1,0 +1,83 @@
+/**
+ * The one definition of a replica's data on its machine: local volumes, writable bind mounts, and the image's
+ * `VOLUME` paths. An apply gives each such path a volume. A replica whose template lacks that mount keeps the
+ * files in the same volume, and reports the path as `unnamedData`.
+ */
+import type { ContainerTemplate, DeploymentSpec, Mount, ReplicaTemplate } from "../deployment/spec.ts";
+import { allVolumeMountsOf, keepsData, mainContainer, type VolumeMount } from "../deployment/template.ts";
+import { isSystemPath } from "../container/system-paths.ts";
+import { isWithin } from "../container/tree-path.ts";
+
+export type BindMount = Extract<Mount, { kind: "bind" }>;
+
+export type DataFields = Pick<DeploymentSpec, "template" | "update" | "place">;
+
+/** The host paths that hold devices, sockets, the kernel's state or the time zone. */
+const systemSource =
+  /^\/(dev|proc|sys|(var\/)?run(?!\/media\/)|lib\/modules|tmp\/\.X11-unix|etc\/(localtime|timezone))(\/|$)|\.sock(et)?$/;
+
+/** The names of configuration files. Other files, such as `app.db` or `acme.json`, may have data. */
+const configFile =
+  /\.(conf|cfg|cnf|ini|ya?ml|toml|hcl|xml|properties|env|pem|key|crt|sql|sh|template)$|\/(Caddyfile|Corefile|[^/]*(config|settings)[^/]*\.(json|js|php|py))$/i;
+
+/** The container paths whose files no program expects to find again. */
+const disposableTrees = ["/dev", "/tmp", "/run", "/var/run", "/var/tmp", "/var/cache", "/var/log"];
+
+/** Returns the bind mounts to which the containers may write data. */
+export function dataBindsOf({ initContainers, containers }: ReplicaTemplate): readonly BindMount[] {
+  return [...initContainers, ...containers]
+    .flatMap(({ mounts }) => mounts)
+    .filter((mount) => mount.kind === "bind")
+    .filter(({ readOnly, source, subpath, bindType }) => {
+      const path = subpath === undefined ? source : `${source}/${subpath}`;
+      if (readOnly || systemSource.test(path)) return false;
+      return bindType === "directory" || ((bindType ?? "file") === "file" && !configFile.test(path));
+    });
+}
+
+/**
+ * Returns the bind mounts that tie a replica to its machine. With `start-first`, the user declares that the paths
+ * are shared storage. A replica of an `everywhere` deployment never changes its machine.
+ */
+export function tyingBindsOf({ template, update, place }: DataFields): readonly BindMount[] {
+  return update?.order === "start-first" || place?.everywhere === true ? [] : dataBindsOf(template);
+}
+
+/** Returns whether the spec gives its replicas data that is only on their machines. */
+export function hasLocalData(spec: DataFields): boolean {
+  return keepsData(spec.template) || tyingBindsOf(spec).length > 0;
+}
+
+/** Returns the mount that keeps the files of an anonymous Compose volume or of an image's `VOLUME`. */
+export function ownVolumeMount(target: string, prefix = "own"): VolumeMount {
+  const volume = `${prefix}-${target}`
+    .toLowerCase()
+    .replaceAll(/[^a-z0-9]+/g, "-")
+    .slice(0, 60)
+    .replace(/-$/, "");
+  return { kind: "volume", volume, target, readOnly: false, perReplica: true };
+}
+
+/**
+ * Returns a mount for each `VOLUME` of the container's image that no mount covers, unless its files are disposable.
+ * `paths` are absolute and normalized. The client and the node both call this function, and so use the same volumes.
+ */
+export function imageVolumeMountsOf(
+  template: ReplicaTemplate,
+  container: ContainerTemplate,
+  paths: readonly string[],
+): readonly VolumeMount[] {
+  const covered = [...container.mounts.map(({ target }) => target), ...disposableTrees];
+  const prefix = container.name === mainContainer(template).name ? "own" : `own-${container.name}`;
+  const names = new Set(allVolumeMountsOf(template).map(({ volume }) => volume));
+  return [...new Set(paths)]
+    .filter((path) => !isSystemPath(path) && !covered.some((tree) => isWithin(path, tree)))
+    .toSorted()
+    .map((path) => {
+      const mount = ownVolumeMount(path, prefix);
+      let { volume } = mount;
+      for (let count = 2; names.has(volume); count++) volume = `${mount.volume}-${count}`;
+      names.add(volume);
+      return { ...mount, volume };
+    });
+}
