@@ -4,7 +4,6 @@ import type { FileContent } from "../model/container/file-content.ts";
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problems/problem.ts";
 import type { WriteOptions } from "./writes.ts";
-import type { DiscardOption } from "../model/storage/volume-move.ts";
 import type { ReadOptions } from "./reads.ts";
 
 export type ConfigResult<T> = Promise<Outcome<T, Problem>>;
@@ -12,8 +11,6 @@ export type ConfigResult<T> = Promise<Outcome<T, Problem>>;
 export interface KindedKey extends ConfigKey {
   readonly kind: ConfigKind;
 }
-
-export type ConfigWriteOptions = WriteOptions & DiscardOption;
 
 export interface ConfigsApi {
   list(kind: ConfigKind, namespace: string, options?: ReadOptions): ConfigResult<readonly ConfigView[]>;
@@ -29,17 +26,13 @@ export interface ConfigsApi {
   set(
     key: KindedKey,
     given: FileContent & { readonly again: boolean },
-    options: ConfigWriteOptions,
+    options: WriteOptions,
   ): ConfigResult<ConfigWriteResponse>;
   /**
    * Rolls back by creating a new version with the content of version `to`. By default, `versionToUndoTo`
    * chooses the version.
    */
-  undo(
-    key: KindedKey,
-    to: number | undefined,
-    options: ConfigWriteOptions,
-  ): ConfigResult<ConfigWriteResponse>;
+  undo(key: KindedKey, to: number | undefined, options: WriteOptions): ConfigResult<ConfigWriteResponse>;
   remove(key: KindedKey, options: WriteOptions): ConfigResult<undefined>;
 }
 

@@ -10,7 +10,7 @@ import type { ResolvedTag } from "../model/images/pin.ts";
 import type { RunsView } from "../model/jobs/job.ts";
 import type { LockLine } from "../model/storage/lock.ts";
 import type { Availability } from "../model/fleet/member.ts";
-import type { MoveRequest, MoveView, MovesView, DiscardOption } from "../model/storage/volume-move.ts";
+import type { MoveRequest, MoveView, MovesView } from "../model/storage/volume-move.ts";
 import type {
   NamespaceView,
   NamespaceChange,
@@ -251,8 +251,8 @@ interface StoreRoutes {
 }
 
 type Named = { name: string };
-type SetConfig = WithBody<Named & FileContent & DiscardOption & { again?: boolean }, ConfigWriteResponse>;
-type UndoConfig = WithBody<Named & DiscardOption & { to?: number }, ConfigWriteResponse>;
+type SetConfig = WithBody<Named & FileContent & { again?: boolean }, ConfigWriteResponse>;
+type UndoConfig = WithBody<Named & { to?: number }, ConfigWriteResponse>;
 
 interface ConfigRoutes {
   "GET /v1/secrets/:namespace": Bare<readonly ConfigView[]>;

@@ -53,8 +53,6 @@ export interface ApplyOptions {
   readonly pull?: "always";
   /** The digests of images that were just built and loaded, by canonical name. Deployments are updated to them. */
   readonly built?: ReadonlyMap<string, string> | undefined;
-  /** Receives the warnings about files that would be deleted with their replicas, before the first write. */
-  readonly onDataLoss?: (warnings: readonly string[]) => Promise<void>;
   /** Receives the warnings and notes about Kubernetes objects, before the first write. */
   readonly onMessages?: ((messages: readonly FileMessage[]) => Promise<void>) | undefined;
 }

@@ -31,8 +31,6 @@ export type Note =
   | { readonly kind: "compose"; readonly reason: string }
   /** The release was not recorded completely. */
   | { readonly kind: "release"; readonly reason: string }
-  /** The change deletes files in an unnamed volume. */
-  | { readonly kind: "unnamed-data"; readonly reason: string }
   /** No reachable node knows whether the deployment exists. */
   | { readonly kind: "not-known"; readonly reason: string }
   /** No machine has the address of a published port. */

@@ -5,7 +5,6 @@ import { contentOfBytes } from "../model/container/file-content.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
 import type { JsonRequest } from "./http/send.ts";
 import { writeHeaders } from "./http/write-headers.ts";
-import type { DiscardOption } from "../model/storage/volume-move.ts";
 
 export class ConfigsClient {
   readonly #json: JsonRequest;
@@ -31,15 +30,9 @@ export class ConfigsClient {
    * Sets the content of a config or secret. With `again`, creates a new version even if the content is
    * unchanged.
    */
-  set(
-    kind: ConfigKind,
-    { namespace, name }: DeploymentKey,
-    content: string | Uint8Array,
-    again = false,
-    { discardUnnamed }: DiscardOption = {},
-  ) {
+  set(kind: ConfigKind, { namespace, name }: DeploymentKey, content: string | Uint8Array, again = false) {
     const given = typeof content === "string" ? { content } : contentOfBytes(content);
-    const body = { name, ...given, again, ...(discardUnnamed === true ? { discardUnnamed } : {}) };
+    const body = { name, ...given, again };
     return this.#json(
       `PUT /v1/${kind}s/:namespace`,
       { key: { namespace }, body },
@@ -47,16 +40,10 @@ export class ConfigsClient {
     );
   }
 
-  undo(
-    kind: ConfigKind,
-    { namespace, name }: DeploymentKey,
-    to: number | undefined,
-    { discardUnnamed }: DiscardOption = {},
-  ) {
+  undo(kind: ConfigKind, { namespace, name }: DeploymentKey, to: number | undefined) {
     const body = {
       name,
       ...omitUndefined({ to }),
-      ...(discardUnnamed === true ? { discardUnnamed } : {}),
     };
     return this.#json(
       `POST /v1/${kind}s/:namespace/undo`,

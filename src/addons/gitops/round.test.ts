@@ -617,13 +617,3 @@ test.each([
     expect(faults).toEqual([expect.stringMatching(/\.(remote|driver_opts): /)]);
   },
 );
-
-test("pruning logs the files of unnamed volumes before it deletes them", async () => {
-  await push({ "web.yaml": service("web") });
-  await applied();
-  await until("web", ({ running }) => running === 1);
-  for (const container of node.world.node(1).machine.all()) container.writtenVolumes = ["/uploads"];
-  await push({ "db.yaml": service("db") });
-  await applied();
-  expect(output.join("\n")).toMatch(/"\/uploads" of shop\/web\/0.*web: deleted/s);
-});

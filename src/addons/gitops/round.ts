@@ -148,7 +148,6 @@ async function applyCommit(
           // Reverting drift is not a release.
           ...((isNew || prune || before.outcome === "partly") && { release }),
           areRunning: async () => starting.length === 0,
-          onDataLoss: async (all) => all.forEach((one) => log(withVolumeNames(one))),
         },
       );
       warnings.forEach((one) => log(withVolumeNames(one)));

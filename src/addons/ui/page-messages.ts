@@ -15,7 +15,6 @@ import type { SelfView } from "../../model/permissions/caller.ts";
 import type { WatchLine } from "../../model/watch/stream.ts";
 import type { CommandPrefixes } from "./command-prefixes.ts";
 import type { ApplicationsLine, IngressLine, NetworkLine, BackupsLine } from "./state/dashboard-state.ts";
-import type { UnnamedDataReport } from "../../model/storage/unnamed-data.ts";
 
 export interface Named {
   readonly namespace: string;
@@ -39,8 +38,6 @@ export interface PageRequests {
   };
   /** Returns a warning if GitOps or Helm can revert a manual change. */
   readonly management: { readonly given: Named; readonly answer: Notes };
-  /** Returns the files that would be deleted with the replicas. */
-  readonly unnamedData: { readonly given: Named; readonly answer: UnnamedDataReport };
   readonly rollback: { readonly given: Named & { readonly to: number }; readonly answer: Notes };
   /** Returns the releases of the named application, newest first. */
   readonly releases: { readonly given: Named; readonly answer: readonly Release[] };

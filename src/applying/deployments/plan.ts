@@ -25,10 +25,8 @@ import { workloadOf } from "../../model/deployment/workload.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { resizeProblem } from "../../model/storage/copies-conflicts.ts";
 import { exactBytes } from "../../format/bytes.ts";
-import { removedByScaling } from "../../client/queries/unnamed-data.ts";
 import { downtimeWarning } from "./notes/downtime.ts";
 import { editedFileNotes } from "./notes/edited-files.ts";
-import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
 import type { DeploymentChange } from "../changes.ts";
 import { volumeSummary } from "../volumes/summary.ts";
 
@@ -55,7 +53,6 @@ export async function planFrom(
       spec: specs.find((spec) => deploymentName(spec) === deploymentName(view)) ?? view.spec,
     }));
   const refusals = [...quota.refusals];
-  const removed = [...toPrune];
   const changes = new Map<DeploymentSpec, DeploymentChange>();
   /** The step of each deployment that gets a new version. */
   const steps = new Map<string, number>();
@@ -63,7 +60,6 @@ export async function planFrom(
     const spec = await asDeclared(client, written);
     const { view, doubts = [] } = await existing(client, spec);
     const tags = tagsOf(written);
-    if (view !== undefined) removed.push(removedBy(spec, view, tags));
     const takenPorts = conflictingPorts(spec, view, sharers);
     // A new deployment with zero replicas may declare a port that is in use, because the port is not needed
     // until the deployment is scaled up.
@@ -103,13 +99,6 @@ export async function planFrom(
       ],
     });
   }
-  const warnings = await unnamedDataWarnings(client, removed);
-  const withWarning = (change: DeploymentChange): DeploymentChange => {
-    const reason = warnings.get(deploymentName(change));
-    return reason === undefined
-      ? change
-      : { ...change, notes: [...change.notes, { kind: "unnamed-data", reason }] };
-  };
   return {
     changes: [
       ...numbered(
@@ -117,7 +106,7 @@ export async function planFrom(
         steps,
       ),
       ...toPrune.map(deletionOf),
-    ].map(withWarning),
+    ],
     specs,
     left: options.prune === true ? [] : left,
     refusals,
@@ -171,13 +160,6 @@ function replacedBy(spec: DeploymentSpec, view: DeploymentView, tags: MovedTags)
     return haveSameDigests(tags.pins, former.pins) && (former.contents ?? contents) === contents;
   };
   return view.replicas.filter((replica) => !isKept(replica));
-}
-
-/** Returns the view with only the replicas that `spec` replaces or scales away. */
-export function removedBy(spec: DeploymentSpec, view: DeploymentView, tags: MovedTags): DeploymentView {
-  return isOtherVersion(spec, view, tags)
-    ? { ...view, replicas: replacedBy(spec, view, tags) }
-    : removedByScaling({ ...view, spec }, spec.replicas);
 }
 
 function outageNotes(

@@ -15,12 +15,11 @@ import { deletion } from "./writes.ts";
 import type { DeclaredOrder } from "../../model/deployment/update-order.ts";
 import { joined, writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
-import { asDeclared, changeOf, isOtherVersion, planFrom, removedBy } from "./plan.ts";
+import { asDeclared, changeOf, isOtherVersion, planFrom } from "./plan.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { composeDifferences } from "./notes/compose-differences.ts";
 import { withDowntimeAdvice } from "./notes/downtime.ts";
 import { editedFileNotes } from "./notes/edited-files.ts";
-import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
 import type { DeploymentWrite } from "../changes.ts";
 import { withoutConversionNotes, volumeSummary } from "../volumes/summary.ts";
 import { deploymentBefore } from "../releases/before.ts";
@@ -38,7 +37,6 @@ export async function workOfDeployments(
 ): Promise<Work> {
   const found = await survey(client, declared, options);
   const { specs, left, there, quota, sequence, hosts, tagsOf, notesOf } = found;
-  await reportDataLoss(client, found, options);
   const facts = { specs, left, afterDeletions: quota.afterDeletions, isPruning: options.prune === true };
   const handover = await handoverOf(client, facts);
   const { successors, last } = handover;
@@ -191,20 +189,4 @@ function pendingChanges(
     }),
   }));
   return [...declared, ...pruned];
-}
-
-async function reportDataLoss(
-  client: MusterClient,
-  { specs, left, views, tagsOf }: Survey,
-  { prune, onDataLoss }: ApplyOptions,
-): Promise<void> {
-  if (onDataLoss === undefined) return;
-  const removed = prune === true ? [...left] : [];
-  for (const spec of specs) {
-    const view = views.get(deploymentName(spec));
-    // The write reports a spec that is refused.
-    const sealed = view && (await asDeclared(client, spec).catch(ignoreRefusal));
-    if (view !== undefined && sealed !== undefined) removed.push(removedBy(sealed, view, tagsOf(spec)));
-  }
-  await onDataLoss([...new Set((await unnamedDataWarnings(client, removed)).values())]);
 }

@@ -1,15 +1,12 @@
 /** Reads the state of an application and plans an undo, without changing anything. */
 import type { MusterClient } from "../../client/muster-client.ts";
-import { findUnnamedData, removedByRollback, removedByScaling } from "../../client/queries/unnamed-data.ts";
 import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
 import type { ApplicationKey, UndoPlan } from "../../model/deployment/release.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
-import { unnamedDataWarning } from "../../model/storage/unnamed-data.ts";
-import type { DeploymentView } from "../../model/views.ts";
 import { activeView } from "./progress.ts";
 import { combined, defaultTarget, readHistory, type History } from "./stored.ts";
 import { refuseEarlierData } from "./switched-data.ts";
-import { blocked, decideDeployment, decideObject, restoredSpec, type Decision } from "./undo-steps.ts";
+import { blocked, decideDeployment, decideObject, restoredSpec } from "./undo-steps.ts";
 import { releaseCommand } from "../../format/releases.ts";
 import { recreatedSpec, withPresentVolumes, type Decided } from "./undo-volumes.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
@@ -27,7 +24,6 @@ export interface UndoOptions {
   readonly author?: string | undefined;
   /** Marks the undone release as failed, unless it has already failed. Viewers can read the text. */
   readonly cause?: string | undefined;
-  readonly discardUnnamed?: boolean | undefined;
 }
 
 export type Prepared = Awaited<ReturnType<typeof prepareUndo>>;
@@ -58,10 +54,7 @@ export async function prepareUndo(
         return { ...change, view: undefined, decision: blocked(`now belongs to the application ${owner}`) };
       const decision = decideDeployment(change, view, existing);
       if (view && decision.version !== undefined) refuseEarlierData(history, view, decision.version);
-      const loss =
-        view && options.discardUnnamed !== true ? await dataLossOf(client, view, decision) : undefined;
-      const refusal: Decision = { ...blocked(`is left as it is: ${loss}`), hasUnnamedData: true };
-      return { ...change, view, decision: loss === undefined ? decision : refusal };
+      return { ...change, view, decision };
     }),
   );
   const deployments = withoutOverlaps(namespace, await withPresentVolumes(client, namespace, decided));
@@ -87,8 +80,8 @@ export async function prepareUndo(
       }),
       ...objects.flatMap(({ name, decision: { text } }) => (text === undefined ? [] : { name, text })),
     ],
-    kept: all.flatMap(({ name, decision: { kept, isBlocked = false, hasUnnamedData } }) =>
-      kept === undefined ? [] : { name, text: kept, isBlocked, hasUnnamedData },
+    kept: all.flatMap(({ name, decision: { kept, isBlocked = false } }) =>
+      kept === undefined ? [] : { name, text: kept, isBlocked },
     ),
   };
   return { plan, undone, deployments, objects };
@@ -151,18 +144,4 @@ function startableTarget(history: History, wanted: number): number {
       one.number <= wanted && !(one.cannotStart === true && namesOf(one).every((name) => undone.has(name))),
   );
   return target?.number ?? wanted;
-}
-
-async function dataLossOf(
-  client: MusterClient,
-  view: DeploymentView,
-  decision: Decision,
-): Promise<string | undefined> {
-  const spec = restoredSpec(view.spec, decision);
-  const removed = [
-    ...(decision.version === undefined ? [] : [removedByRollback(view, decision.version)]),
-    ...(spec.replicas < view.spec.replicas ? [removedByScaling({ ...view, spec }, spec.replicas)] : []),
-    ...(Bun.deepEquals(spec.place, view.spec.place) ? [] : [view]),
-  ];
-  return unnamedDataWarning("the undo", await findUnnamedData(client, removed));
 }

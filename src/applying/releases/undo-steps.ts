@@ -18,7 +18,6 @@ export interface Decision {
   readonly text?: string | undefined;
   readonly kept?: string | undefined;
   readonly isBlocked?: true;
-  readonly hasUnnamedData?: true;
   /** Removes the published ports, which a stopped deployment would keep. */
   readonly isStop?: true;
   /** The version to roll back to. */

@@ -12,7 +12,6 @@ import {
   type ConfigView,
 } from "../../model/storage/config.ts";
 import { bytesOfContent } from "../../model/container/file-content.ts";
-import { discardOption } from "../terminal/discard-option.ts";
 import { formatAge } from "../../format/duration.ts";
 import { namePattern } from "../../manifest/values/fields.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
@@ -141,7 +140,6 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
       "--again",
       "create a version even if the content is unchanged, to retry it in deployments that rolled it back",
     )
-    .option(...discardOption)
     .option("--wait", waitHelp)
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault);
   if (kind === "secret")
@@ -168,7 +166,7 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
       isExact: options.exact === true,
     });
     const client = connect(flags, context);
-    const response = await client.configs.set(kind, key, content, options.again === true, options);
+    const response = await client.configs.set(kind, key, content, options.again === true);
     await finishWrite({ context, client, flags, kind }, { ...key, ...response });
   });
   group
@@ -180,14 +178,13 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
       "a version from the history (default: the running version if the newest failed, otherwise the last one with different content)",
       flag(parseCount),
     )
-    .option(...discardOption)
     .option("--wait", waitHelp)
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const key = targetOf(name, flags.namespace);
       const client = connect(flags, context);
-      const response = await client.configs.undo(kind, key, options.to, options);
+      const response = await client.configs.undo(kind, key, options.to);
       await finishWrite({ context, client, flags, kind }, { ...key, ...response });
     });
 }

@@ -7,7 +7,6 @@ import { secretNameOf, secretVariableRule } from "../../manifest/compose/secrets
 import { formatPlace, manifestProblem } from "../../manifest/manifest.ts";
 import { invalidTextReason } from "../../manifest/values/fields.ts";
 import { withoutControlChars } from "../../model/sanitize.ts";
-import type { DiscardOption } from "../../model/storage/volume-move.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { configBytesMax } from "../../model/storage/config.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -16,9 +15,7 @@ import { usageFailure } from "../terminal/failure.ts";
 import { show } from "../root.ts";
 import { awaitUsers, showWrite, type ConfigWrite, type WriteCommand } from "./write-results.ts";
 
-type SetCommand = WriteCommand<
-  DiscardOption & { readonly namespace: string; readonly exact?: true; readonly again?: true }
->;
+type SetCommand = WriteCommand<{ readonly namespace: string; readonly exact?: true; readonly again?: true }>;
 
 export async function setEnvSecrets(paths: readonly string[], command: SetCommand): Promise<void> {
   const { context, flags } = command;
@@ -50,7 +47,7 @@ function setSecret(
   const key = { namespace: flags.namespace, name };
   const subject = { name: `the secret ${name}`, lacks: "is not set", next: "run the command again" };
   return poll(subject, { timeoutMs: flags.timeout, signal: context.console.interrupted }, async () => ({
-    done: { ...key, ...(await client.configs.set("secret", key, content, flags.again === true, flags)) },
+    done: { ...key, ...(await client.configs.set("secret", key, content, flags.again === true)) },
     state: "",
   }));
 }

@@ -18,13 +18,8 @@ import { declaredKeys } from "../../applying/declared.ts";
 import { asBuiltOption, envFileOption, fileOption, profileOption, readFiles } from "./apply/file-flags.ts";
 import { messageOutput } from "./apply/file-messages.ts";
 import { deleteDeclared } from "../../applying/delete.ts";
-import { unnamedDataWarning } from "../../model/storage/unnamed-data.ts";
-import { findUnnamedData } from "../../client/queries/unnamed-data.ts";
 import { announceLoss } from "../terminal/confirm.ts";
-import type { MusterClient } from "../../client/muster-client.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
-import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
-import { discardOption } from "../terminal/discard-option.ts";
 import { counted } from "../../format/counting.ts";
 import { formatSubject } from "../../format/volume-names.ts";
 import { isHolder } from "../../model/storage/held-volumes.ts";
@@ -50,7 +45,6 @@ export function registerDelete(program: Program, context: CliContext): void {
     .option(...profileOption)
     .option(...asBuiltOption)
     .option("--yes", "confirm --all; without this flag, --all only lists what it would delete")
-    .option(...discardOption)
     .option("--wait", "wait until the deployment is completely removed")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (nameArgument, options, command) => {
@@ -67,10 +61,6 @@ export function registerDelete(program: Program, context: CliContext): void {
           );
         const declared = await readFiles(flags, explicitNamespace(command, flags, context), context);
         const client = connect(flags, context);
-        await warnOfUnnamedData(context, client, flags, {
-          action: "the deletion",
-          keys: declaredKeys(declared),
-        });
         const noteGitops = await prepareGitopsNotes(context, flags, client, declaredKeys(declared));
         await printNotes(context, flags, await keptServiceNotes(client, declared));
         const output = messageOutput(context, flags);
@@ -93,7 +83,7 @@ export function registerDelete(program: Program, context: CliContext): void {
       if (name === undefined) {
         const all = await allOf(client, flags.namespace, { withHolders: true });
         const names = all.filter((one) => !isHolder(one)).map(deploymentName);
-        await announceLoss(context.console, flags, await lossesOf(client, all));
+        await announceLoss(context.console, flags, lossesOf(all));
         if (options.yes !== true)
           throw usageFailure(
             names.length === 0
@@ -116,7 +106,6 @@ export function registerDelete(program: Program, context: CliContext): void {
         return;
       }
       const key = deploymentTarget(name, flags.namespace);
-      await warnOfUnnamedData(context, client, flags, { action: "the deletion", keys: [key] });
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
       const response = await client.delete(key);
       await removeUnusedHistories(client, [key]);
@@ -132,18 +121,14 @@ export function registerDelete(program: Program, context: CliContext): void {
     });
 }
 
-async function lossesOf(client: MusterClient, all: readonly ListedDeployment[]): Promise<readonly string[]> {
-  const warning = unnamedDataWarning("the deletion", await findUnnamedData(client, all.filter(isKnown)));
-  return [
-    ...(warning === undefined ? [] : [warning]),
-    ...all
-      .filter(isKnown)
-      .filter(({ spec: { template } }) => template.api && template.labels["muster.program"])
-      .map(
-        (one) =>
-          `the deletion includes the add-on ${deploymentName(one)}, ${isBackupAddOn(one) ? "so its backups end" : "which no apply brings back"}; muster stop --all or muster delete -f FILE would keep it`,
-      ),
-  ];
+function lossesOf(all: readonly ListedDeployment[]): readonly string[] {
+  return all
+    .filter(isKnown)
+    .filter(({ spec: { template } }) => template.api && template.labels["muster.program"])
+    .map(
+      (one) =>
+        `the deletion includes the add-on ${deploymentName(one)}, ${isBackupAddOn(one) ? "so its backups end" : "which no apply brings back"}; muster stop --all or muster delete -f FILE would keep it`,
+    );
 }
 
 /** An empty variable in a script must not select a default namespace, not even that of the caller's grant. */

@@ -15,7 +15,6 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { parseName } from "../../manifest/values/fields.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { discardOption } from "../terminal/discard-option.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { connect, show, type AgentFlags, type Program } from "../root.ts";
@@ -27,11 +26,9 @@ import { printNotes } from "../volumes/snapshots/progress.ts";
 import { pullOption } from "./apply/file-flags.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
-import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
-import type { DiscardOption } from "../../model/storage/volume-move.ts";
 import type { Write } from "../../applying/changes.ts";
 
-interface RestartFlags extends AgentFlags, WriteFlags, DiscardOption {
+interface RestartFlags extends AgentFlags, WriteFlags {
   readonly pull?: "always";
   readonly container?: string;
 }
@@ -43,7 +40,6 @@ export function registerRestart(program: Program, context: CliContext): void {
     .option(...allOption)
     .option("-c, --container <name>", "restart only this container (requires NAME/REPLICA)", flag(parseName))
     .addOption(pullOption())
-    .option(...discardOption)
     .option("--wait", "wait until the restarted replicas are running and ready")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (nameArgument, _options, command) => {
@@ -66,8 +62,6 @@ export function registerRestart(program: Program, context: CliContext): void {
     });
 }
 
-const restartWarning = { action: "the restart", advice: "muster restart NAME/REPLICA keeps them" };
-
 function containerWithoutReplicaError(): Error {
   return usageFailure("--container requires a single replica", "specify the replica as NAME/REPLICA");
 }
@@ -87,7 +81,6 @@ async function restartNamespace(
       );
   const others = all.filter((view) => !ended.includes(view));
   await noteRestart(context, client, flags, others);
-  await warnOfUnnamedData(context, client, flags, { ...restartWarning, keys: others });
   const tagsOf = await tagsOfRestarts(client, others, flags);
   const { writes, ...rest } = await writeEach(others, (view) => restarted(client, view, tagsOf(view)));
   await showWrites(context, client, writes, flags, rest);
@@ -138,7 +131,6 @@ async function restartAll(context: CliContext, key: Target["key"], flags: Restar
   const client = connect(flags, context);
   const view = await client.inspect(key).catch(ignoreRefusal);
   await noteRestart(context, client, flags, view === undefined ? [] : [view]);
-  await warnOfUnnamedData(context, client, flags, { ...restartWarning, keys: [key] });
   const tags = await tagsOfRestart(client, key, flags);
   await showWrites(context, client, [await restarted(client, key, tags)], flags);
 }

@@ -27,10 +27,6 @@ import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { formatFailedVersionOutput } from "./status/crash-output.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
 import { formatReason } from "../../format/event-cause.ts";
-import { removedByRollback } from "../../client/queries/unnamed-data.ts";
-import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
-import { discardOption } from "../terminal/discard-option.ts";
-import type { DiscardOption } from "../../model/storage/volume-move.ts";
 import { showReleases, undoApplication } from "./releases/application.ts";
 import { rollBack } from "../../applying/releases/switched-data.ts";
 import { switchedDataNotes } from "./releases/switched-data.ts";
@@ -85,7 +81,6 @@ export function registerRollout(program: Program, context: CliContext): void {
       "roll back to this version or release from the history, with the current secrets and configs",
       flag((text) => (text === "0" ? ok(0) : parseVersion(text))),
     )
-    .option(...discardOption)
     .option("--wait", "wait until all replicas run that version")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (_name, { to }, command) => {
@@ -172,17 +167,11 @@ async function showHistory(context: CliContext, name: string, flags: ShowFlags):
 async function changeRollout(
   context: CliContext,
   name: string,
-  flags: Parameters<typeof connect>[0] & WriteFlags & DiscardOption & { readonly namespace: string },
+  flags: Parameters<typeof connect>[0] & WriteFlags & { readonly namespace: string },
   change: RolloutChange,
 ): Promise<void> {
   const client = connect(flags, context);
   const key = deploymentTarget(name, flags.namespace);
-  if (change.kind === "undo")
-    await warnOfUnnamedData(context, client, flags, {
-      action: "the rollback",
-      keys: [key],
-      select: (view) => removedByRollback(view, change.to),
-    });
   const noteGitops = await prepareGitopsNotes(context, flags, client, change.kind === "undo" ? [key] : []);
   const inspect = (): Promise<DeploymentView | undefined> => client.inspect(key).catch(() => undefined);
   const before = change.kind === "undo" ? await inspect() : undefined;

@@ -6,27 +6,18 @@ import { connect, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { showWrites, waitTimeoutMsDefault } from "./writes.ts";
-import { removedByScaling } from "../../client/queries/unnamed-data.ts";
-import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
-import { discardOption } from "../terminal/discard-option.ts";
 
 export function registerScale(program: Program, context: CliContext): void {
   program
     .command("scale")
     .argument("<name>", "NAME or NAMESPACE/NAME")
     .argument("<replicas>", "the desired number of replicas", flag(parseReplicas))
-    .option(...discardOption)
     .option("--wait", "wait until exactly that many replicas are running")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (name, replicas, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const key = deploymentTarget(name, flags.namespace);
-      await warnOfUnnamedData(context, client, flags, {
-        action: "scaling down",
-        keys: [key],
-        select: (view) => removedByScaling(view, replicas),
-      });
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
       const response = await client.scale(key, replicas);
       await noteGitops([{ key, response }]);

@@ -13,8 +13,6 @@ import { hasRunningService } from "./compose-notes.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
 import { showWrites, stopLine, waitTimeoutMsDefault } from "./writes.ts";
-import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
-import { discardOption } from "../terminal/discard-option.ts";
 import { isBackupAddOn } from "../../client/queries/backup-status.ts";
 import { formatStoppedBackups } from "../../format/backup-advice.ts";
 import { printNotes } from "../volumes/snapshots/progress.ts";
@@ -27,7 +25,6 @@ export function registerStop(program: Program, context: CliContext): void {
     .command("stop")
     .argument("[name]", "NAME or NAMESPACE/NAME")
     .option(...allOption)
-    .option(...discardOption)
     .option("--wait", "wait until all replicas have stopped")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (nameArgument, options, command) => {
@@ -37,7 +34,6 @@ export function registerStop(program: Program, context: CliContext): void {
       if (name === undefined) {
         const all = await allOf(client, flags.namespace);
         await printNotes(context, flags, hasRunningService(all.filter(isKnown)) ? [startNote] : []);
-        await warnOfUnnamedData(context, client, flags, { action: "stopping", keys: all });
         const noteGitops = await prepareGitopsNotes(context, flags, client, all);
         const { writes, ...rest } = await writeEach(all, async (key) => {
           const replicasBefore = replicasOf(isKnown(key) ? key : await client.inspect(key));
@@ -52,7 +48,6 @@ export function registerStop(program: Program, context: CliContext): void {
       const view = await client.inspect(key);
       const desired = replicasOf(view);
       await printNotes(context, flags, hasRunningService([view]) ? [startNote] : []);
-      await warnOfUnnamedData(context, client, flags, { action: "stopping", keys: [key] });
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
       const response = await client.scale(key, 0);
       await noteGitops([{ key, response }]);

@@ -4,7 +4,7 @@
  */
 import { joined } from "../../format/counting.ts";
 import { formatElapsed, formatPassTime } from "../../format/duration.ts";
-import type { MoveRequest, MoveView, DiscardOption } from "../../model/storage/volume-move.ts";
+import type { MoveRequest, MoveView } from "../../model/storage/volume-move.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -23,7 +23,6 @@ import { ProgressLine } from "../terminal/progress-line.ts";
 import { isSameName } from "../../model/fleet/member.ts";
 import { isKnown, unknownProblem } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { discardOption } from "../terminal/discard-option.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import { formatSize } from "../images/image-format.ts";
 import { usesCopies } from "../../model/storage/replication.ts";
@@ -35,7 +34,7 @@ import { standsFor } from "../../model/storage/volumes.ts";
 import { isHolder } from "../../model/storage/held-volumes.ts";
 import { waitOptions } from "../deployments/wait-with-progress.ts";
 
-export interface MoveOptions extends DiscardOption {
+export interface MoveOptions {
   readonly to?: string;
   readonly within?: number;
   readonly timeout: number;
@@ -69,7 +68,6 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
     .option("--from <node>", "move only the data on this machine", flag(parseMachine))
     .option("--shared", "treat the name as a shared volume, even if a deployment has the same name")
     .option("--within <duration>", withinHelp, flag(parseWithin))
-    .option(...discardOption)
     .option(
       "--timeout <duration>",
       "how long to wait for the replicas to run again",
@@ -262,7 +260,7 @@ export class Mover {
 
   async move(target: MoveRequest): Promise<void> {
     const { console } = this.#context;
-    const { to, within, timeout, discardUnnamed } = this.#options;
+    const { to, within, timeout } = this.#options;
     const line = new ProgressLine(this.#context);
     const printed = new Set<string>();
     const onView = async (view: MoveView): Promise<void> => {
@@ -277,7 +275,6 @@ export class Mover {
     const request = {
       ...target,
       ...omitUndefined({ to }),
-      ...(discardUnnamed === true ? { discardUnnamed } : {}),
       ...omitUndefined({ withinMs: within }),
     };
     const watch = {

@@ -2,7 +2,6 @@
 import { workloadOf } from "../../model/deployment/workload.ts";
 import type { NodeSelection } from "../../model/fleet/listing.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
-import { isEverywhere } from "../../model/scheduling/constraints.ts";
 import type { UnnamedDataHolder, UnnamedDataReport } from "../../model/storage/unnamed-data.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
@@ -37,24 +36,6 @@ export async function findUnnamedData(
   };
   await Promise.all(selections.map((selection) => query(selection).catch(ignoreRefusal)));
   return { holders: holders.toSorted((a, b) => a.replica - b.replica), unchecked: [...unchecked].toSorted() };
-}
-
-/** Returns the view with only the replicas that a change to `count` replicas removes. */
-export function removedByScaling(view: DeploymentView, count: number): DeploymentView {
-  const { place, scale } = view.spec;
-  const keepsAll = count > 0 && (isEverywhere(place) || scale !== undefined);
-  return { ...view, replicas: keepsAll ? [] : view.replicas.filter(({ replica }) => replica >= count) };
-}
-
-/** Returns the view with only the replicas that a rollback replaces. Without `to`, a held update is only cancelled. */
-export function removedByRollback(view: DeploymentView, to: number | undefined): DeploymentView {
-  const target = rollbackTarget(view, to);
-  return {
-    ...view,
-    replicas: view.replicas.filter(
-      ({ templateHash }) => target !== undefined && templateHash !== target.templateHash,
-    ),
-  };
 }
 
 /** Returns the version that a rollback would restore. Without `to`, a rollback only cancels a held update. */

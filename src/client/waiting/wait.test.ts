@@ -23,9 +23,7 @@ beforeEach(async () => {
 afterEach(() => node.close());
 
 function muster(text: string, input = ""): Promise<CliResult> {
-  // The flag skips the read before the write, so that a command's first read is its first poll.
-  const flags = /^(scale|delete) /.test(text) ? ["--discard-unnamed"] : [];
-  return runAgainst(node.socketPath, [...text.split(" "), ...flags], input);
+  return runAgainst(node.socketPath, text.split(" "), input);
 }
 
 /**

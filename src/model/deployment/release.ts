@@ -58,7 +58,6 @@ export interface UndoPlan extends ApplicationKey {
     readonly name: string;
     readonly text: string;
     readonly isBlocked: boolean;
-    readonly hasUnnamedData?: true | undefined;
   }[];
 }
 

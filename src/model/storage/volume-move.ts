@@ -3,13 +3,8 @@ import type { DeploymentId, DeploymentName, NodeId } from "../ids.ts";
 import type { OpenEnum } from "../open-enum.ts";
 import type { SharedVolume } from "../scheduling/offers.ts";
 
-export interface DiscardOption {
-  /** Proceeds even if replicas lose their unnamed data. */
-  readonly discardUnnamed?: boolean;
-}
-
 /** A user's request for a move. Either `name` or `volume` identifies the data. */
-export interface MoveRequest extends DiscardOption {
+export interface MoveRequest {
   readonly namespace: string;
   /** The name of a deployment. */
   readonly name?: string;

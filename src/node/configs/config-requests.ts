@@ -2,13 +2,7 @@
  * API requests for configs and secrets. A new version is written to the store first, and then delivered to
  * the deployments that use it.
  */
-import type {
-  ConfigResult,
-  KindedKey,
-  ConfigWriteOptions,
-  ConfigsApi,
-  ConfigKey,
-} from "../../api/configs.ts";
+import type { ConfigResult, KindedKey, ConfigsApi, ConfigKey } from "../../api/configs.ts";
 import type { WriteOptions } from "../../api/writes.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import {
@@ -36,7 +30,6 @@ import { ok, refused } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { replacementProblem, type PromisesOn } from "./data-loss-check.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { DeploymentRequests } from "../requests/deployments/deployment-requests.ts";
 import type { ConfigDelivery } from "./config-delivery.ts";
@@ -54,7 +47,6 @@ export interface ConfigRequestsPorts {
   readonly discovery: Discovery;
   readonly deployments: Pick<DeploymentRequests, "list" | "listAwaitingLeaders">;
   readonly delivery: ConfigDelivery;
-  readonly promisesOn: PromisesOn;
 }
 
 type Content = Pick<StoredConfigVersion, "content" | "binary" | "restores">;
@@ -119,7 +111,7 @@ export class ConfigRequests implements ConfigsApi {
   async set(
     key: KindedKey,
     { again, ...newContent }: FileContent & { readonly again: boolean },
-    options: ConfigWriteOptions,
+    options: WriteOptions,
   ): ConfigResult<ConfigWriteResponse> {
     const fault = contentError(newContent);
     if (fault !== undefined)
@@ -138,7 +130,7 @@ export class ConfigRequests implements ConfigsApi {
   async undo(
     key: KindedKey,
     to: number | undefined,
-    options: ConfigWriteOptions,
+    options: WriteOptions,
   ): ConfigResult<ConfigWriteResponse> {
     const request = this.#ports.repository.request(key, options.requestId, { kind: "undo", given: to });
     const earlier = await request.earlier();
@@ -203,7 +195,7 @@ export class ConfigRequests implements ConfigsApi {
     key: KindedKey,
     newContent: Content,
     again: boolean,
-    { request, ...options }: ConfigWriteOptions & { readonly request: KeyedRequest },
+    { request, ...options }: WriteOptions & { readonly request: KeyedRequest },
   ): ConfigResult<ConfigWriteResponse> {
     const { repository, clock, deployments, delivery } = this.#ports;
     const deliver = (version: StoredConfigVersion) =>
@@ -235,11 +227,6 @@ export class ConfigRequests implements ConfigsApi {
         if (!recorded.ok) return recorded;
         return ok({ version: before.version, changed: false, users: await deliver(before) });
       }
-      const loss =
-        options.discardUnnamed === true
-          ? undefined
-          : await replacementProblem(this.#ports.promisesOn, views, next, formatKey(key));
-      if (loss !== undefined) return refused(loss);
       const added = await repository.add(key.namespace, next, {
         requestId: request.idOf(next.version, attempt),
         isGivenUp: options.isGivenUp,

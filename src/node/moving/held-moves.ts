@@ -2,7 +2,7 @@
 import { type Confinement, unknownReachProblem } from "../../model/permissions/confinement.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MoveRequest, MoveView } from "../../model/storage/volume-move.ts";
-import { type PlanningPorts, assertMovable, refuseUnnamedData } from "./planning.ts";
+import { type PlanningPorts, assertMovable } from "./planning.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { standsFor } from "../../model/storage/volumes.ts";
@@ -51,16 +51,6 @@ export async function planHeldMove(
   ];
   const users = [...new Set(group.flatMap((one) => usersOf(one, all).users))];
   for (const user of users) assertMovable(user, request);
-  if (request.discardUnnamed !== true)
-    await refuseUnnamedData(
-      ports,
-      users.map(({ id, namespace, name, replicas }) => ({
-        deployment: id,
-        namespace,
-        name,
-        slots: replicas.map(({ replica }) => replica),
-      })),
-    );
   return {
     volumes: group.flatMap((one) => volumeOf(one) ?? []),
     deployments: users

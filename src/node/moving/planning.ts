@@ -15,8 +15,6 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import { sharedVolumesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { allKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
-import { unnamedDataProblem } from "../../model/storage/unnamed-data.ts";
-import { unnamedDataOf, type UnnamedDataRuntime } from "../promises/instances/unnamed-data.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
@@ -39,7 +37,6 @@ export interface PlanningPorts {
   readonly volumeLocations: Pick<VolumeLocations, "of">;
   readonly view: FleetView;
   readonly promiseTable: PromiseTableDriver;
-  readonly runtime: UnnamedDataRuntime;
 }
 
 export interface Plan {
@@ -74,7 +71,6 @@ export async function planMove(
     });
   const views = deployments.filter(({ id }) => movedDeployments.some(({ deployment }) => deployment === id));
   for (const view of views) assertMovable(view, request);
-  if (request.discardUnnamed !== true) await refuseUnnamedData(ports, movedDeployments);
   const shared = volumes.flatMap(({ owner, volume }) =>
     owner.name === undefined ? `${namespace}/${volume}` : [],
   );
@@ -132,24 +128,6 @@ async function affectedDeployments(
   );
   if (stale !== undefined) throw new ProblemError(unknownProblem(stale, consequence));
   return views;
-}
-
-export async function refuseUnnamedData(
-  { promiseTable, runtime }: PlanningPorts,
-  movedDeployments: MoveSet["parties"],
-): Promise<void> {
-  const moving = promiseTable
-    .entries()
-    .filter(({ terms }) =>
-      movedDeployments.some(
-        ({ deployment, slots }) => deployment === terms.deployment && slots.includes(terms.replica),
-      ),
-    );
-  const problem = unnamedDataProblem(
-    "the move",
-    await Promise.all(moving.map((entry) => unnamedDataOf(runtime, entry))),
-  );
-  if (problem !== undefined) throw new ProblemError(problem);
 }
 
 export function assertMovable(view: DeploymentView, { isConfined }: Confinement): void {

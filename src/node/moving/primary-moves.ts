@@ -17,7 +17,7 @@ import { methods } from "../../wire/rpc/methods.ts";
 import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { NotifyCohortsPorts } from "./notify-cohorts.ts";
-import { assertMovable, refuseUnnamedData, type PlanningPorts } from "./planning.ts";
+import { assertMovable, type PlanningPorts } from "./planning.ts";
 import { offerTimeoutMs } from "./targets.ts";
 import { locatedView, type LocatingPorts } from "../cohorts/views/located-view.ts";
 import { advise } from "../../model/problems/advice-text.ts";
@@ -66,10 +66,6 @@ export class PrimaryMoves {
         next: "specify which replica to move",
       });
     const to = await this.#target(deployment, replica, wanted);
-    if (request.discardUnnamed !== true)
-      await refuseUnnamedData(this.#ports, [
-        { deployment: deployment.id, namespace, name, slots: [replica] },
-      ]);
     const view = await locatedView(this.#ports, [to]);
     const move: MoveView = {
       id: entropy.bytes(8).toHex(),

@@ -12,10 +12,8 @@ import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
 import { valueOf } from "../../model/problems/problem.ts";
 
 const named = { name: configNameSchema };
-const discarding = { discardUnnamed: v.exactOptional(v.boolean("expected true or false")) };
 const setBody = closedObject({
   ...named,
-  ...discarding,
   // Use a custom error message, because the default message would quote the content, which may be secret.
   content: v.string("expected text"),
   binary: v.exactOptional(
@@ -25,7 +23,6 @@ const setBody = closedObject({
 });
 const undoBody = closedObject({
   ...named,
-  ...discarding,
   to: v.exactOptional(integerInRange(1, Number.MAX_SAFE_INTEGER)),
 });
 const contentQuery = closedObject({
@@ -57,19 +54,13 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       async handle({
         api,
         namespace,
-        given: { name, again = false, discardUnnamed = false, ...content },
+        given: { name, again = false, ...content },
         caller,
         headers,
         isGivenUp,
       }) {
         const options = writeOptions({ caller, headers, isGivenUp });
-        return valueOf(
-          await api.configs.set(
-            { kind, namespace, name },
-            { ...content, again },
-            { ...options, discardUnnamed },
-          ),
-        );
+        return valueOf(await api.configs.set({ kind, namespace, name }, { ...content, again }, options));
       },
     }),
     endpoint({
@@ -105,12 +96,9 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       takes: body(undoBody),
       headers: [idempotent],
       response: json("configWrite"),
-      handle: async ({ api, namespace, given: { name, to, ...discard }, caller, headers, isGivenUp }) =>
+      handle: async ({ api, namespace, given: { name, to }, caller, headers, isGivenUp }) =>
         valueOf(
-          await api.configs.undo({ kind, namespace, name }, to, {
-            ...writeOptions({ caller, headers, isGivenUp }),
-            ...discard,
-          }),
+          await api.configs.undo({ kind, namespace, name }, to, writeOptions({ caller, headers, isGivenUp })),
         ),
     }),
   ] as const;

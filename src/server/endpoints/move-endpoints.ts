@@ -24,7 +24,6 @@ const moveBody = v.pipe(
     from: v.exactOptional(nodeId),
     to: v.exactOptional(nodeText),
     withinMs: v.exactOptional(integerInRange(1, Number.MAX_SAFE_INTEGER)),
-    discardUnnamed: v.exactOptional(v.boolean("expected true or false")),
   }),
   v.check(
     ({ name, volume }) => (name === undefined) !== (volume === undefined),

@@ -79,6 +79,7 @@ const beginSchema = v.object({
   volume: optional(textSchema),
   to: optional(textSchema),
   withinMs: optional(countSchema),
+  /** Ignored. Nodes of protocol version 6 send this field. */
   discardUnnamed: optional(v.boolean()),
   by: bySchema,
   isConfined: optional(v.literal(true)),

@@ -16,8 +16,6 @@ import { embeddedConfigOf } from "../../../model/storage/config.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { DeploymentDetails, Named } from "../page-messages.ts";
 import { applicationOf } from "./application-poller.ts";
-import type { UnnamedDataReport } from "../../../model/storage/unnamed-data.ts";
-import { findUnnamedData } from "../../../client/queries/unnamed-data.ts";
 import { useOf } from "../../../model/storage/volumes.ts";
 
 export async function readDetails(
@@ -160,8 +158,4 @@ function secretsOf({
     })),
     ...[...paths].map((path) => ({ name: path.replace(/.*\//, ""), version: undefined, uses: [path] })),
   ];
-}
-
-export async function readUnnamedData(client: MusterClient, key: Named): Promise<UnnamedDataReport> {
-  return findUnnamedData(client, [await client.inspect(key)]);
 }

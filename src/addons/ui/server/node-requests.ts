@@ -1,5 +1,4 @@
 /** The requests of a node's page. They use the same queries and checks as `muster volume ls` and `muster node drain`. */
-import { refuseUnnamedData } from "../../../client/queries/drain-data-check.ts";
 import { drainWarnings } from "../../../client/queries/drain-preview.ts";
 import { listStores } from "../../../client/queries/store-quorum.ts";
 import { heldOn } from "../../../client/waiting/drained.ts";
@@ -41,11 +40,6 @@ export async function readDrainStatus(access: PageAccess, node: string): Promise
 }
 
 export async function drain({ client }: PageAccess, node: string): Promise<readonly string[]> {
-  await refuseUnnamedData(client, node, false).catch((error: unknown) => {
-    if (!(error instanceof ProblemError)) throw error;
-    // Only the command can discard the files, so the page refers to the command.
-    throw new ProblemError({ ...error.problem, next: `muster node drain ${node} shows how to proceed` });
-  });
   await client.setAvailability(node, "draining");
   return [];
 }

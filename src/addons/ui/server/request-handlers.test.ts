@@ -163,14 +163,10 @@ test("a viewer, a read-only page and a page of another namespace change nothing"
   expect((await root.client.runs(named("nightly"))).runs).toMatchObject([{ by: "bob" }]);
 });
 
-test("only an operator drains a node, and not at the cost of unnamed data", async () => {
+test("only an operator drains a node", async () => {
   const condition = async () => (await ask(viewer, "node", { node })).condition;
   for (const name of ["drain", "uncordon"] as const)
     await expect(ask(editor, name, { node })).rejects.toMatchObject(forbidden);
-  const listed = await root.client.promises("fleet");
-  const promises = listed.promises.map((one) => ({ ...one, unnamedData: ["/files"] }));
-  spyOn(root.client, "promises").mockResolvedValueOnce({ ...listed, promises });
-  await expect(ask(root, "drain", { node })).rejects.toThrow("would destroy the files");
   expect(await condition()).toBeUndefined();
   await ask(root, "drain", { node });
   expect(await condition()).toBe("draining");
@@ -183,14 +179,6 @@ test("a page of one namespace sees no data or replicas of another on a node", as
     expect(JSON.stringify(await ask(viewer, name, { node }))).toContain("shop");
     expect(JSON.stringify(await ask(root, name, { node }, { namespace: "bank" }))).not.toContain("shop");
   }
-});
-
-test("the dialogs can read the paths of a deployment's unnamed data", async () => {
-  await apply(root, "name: wiki");
-  for (const container of fleet.world.node(1).machine.all()) container.writtenVolumes = ["/uploads"];
-  expect((await ask(editor, "unnamedData", named("wiki"))).holders).toEqual([
-    { ...named("wiki"), replica: 0, unnamedData: ["/uploads"] },
-  ]);
 });
 
 const release = (build: string, application = "blog") =>

@@ -8,7 +8,7 @@ import { rollBack } from "../../../applying/releases/switched-data.ts";
 import { readAtMost } from "../../../client/bounded-input.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { pageBytesMax, type Named, type PageRequests } from "../page-messages.ts";
-import { managementNotes, readDetails, readUnnamedData } from "./deployment-details.ts";
+import { managementNotes, readDetails } from "./deployment-details.ts";
 import { drain, findNode, readDrainStatus, readNodeData } from "./node-requests.ts";
 import {
   countSchema,
@@ -77,7 +77,6 @@ const handlers: { readonly [Name in keyof PageRequests]: Handler<PageRequests[Na
     (client, _key, input) => readVolumeUsage(client, input),
   ),
   management: handlerOf("look", v.object(namedEntries), managementNotes),
-  unnamedData: handlerOf("look", v.object(namedEntries), readUnnamedData),
   rollback: handlerOf(
     "change",
     v.object({ ...namedEntries, to: countSchema }),

@@ -4,7 +4,7 @@
  */
 import { Interrupted } from "../../../client/failures.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { managementNotes, readUnnamedData } from "../server/deployment-details.ts";
+import { managementNotes } from "../server/deployment-details.ts";
 import { sleep } from "../../../client/sleep.ts";
 import { listReleases, previewUndo } from "../server/releases.ts";
 import { releasesEveryMs } from "../state/release-texts.ts";
@@ -24,8 +24,6 @@ import {
   type PlanLoad,
   type Releases,
   type State,
-  isChange,
-  type Change,
 } from "./state.ts";
 import { step } from "./step.ts";
 import { Tty, type Device } from "./tty.ts";
@@ -167,13 +165,6 @@ class View {
     }
   }
 
-  async #loadUnnamedData({ key }: Change): Promise<void> {
-    // If the agent does not respond, the change itself fails and reports that.
-    const unnamedData = await readUnnamedData(this.#options.client, key).catch(() => undefined);
-    const { prompt } = this.#state;
-    if (isChange(prompt) && prompt.key === key) this.#show({ ...this.#state, unnamedData });
-  }
-
   async #listNamespaces(): Promise<void> {
     const listed = await this.#options.client.deployments(undefined).catch(this.#failure);
     const { prompt } = this.#state;
@@ -194,8 +185,7 @@ class View {
   /** Sets the state, and starts or stops the log stream if the log page's source has changed. */
   #setState(state: State): void {
     const before = this.#state;
-    this.#state = isChange(state.prompt) ? state : { ...state, unnamedData: undefined };
-    if (isChange(state.prompt) && !isChange(before.prompt)) void this.#loadUnnamedData(state.prompt);
+    this.#state = state;
     const { notice, releases } = state;
     if (releases !== undefined && releases.key !== before.releases?.key)
       this.#pollReleases(releases).catch(this.#end);

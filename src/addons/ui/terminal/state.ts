@@ -8,7 +8,6 @@ import type { FleetViewModel } from "../state/view-model.ts";
 import { patternOf } from "./logs/log.ts";
 import type { PagerState } from "./logs/pager.ts";
 import { sorted, type Sort } from "./sorting.ts";
-import type { UnnamedDataReport } from "../../../model/storage/unnamed-data.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { Release } from "../../../model/deployment/release.ts";
 import type { UndoPreview, UndoTarget } from "../page-messages.ts";
@@ -58,8 +57,6 @@ export interface State {
   readonly logs: Logs | undefined;
   /** The active prompt, which occupies the footer and receives all keys. */
   readonly prompt: Prompt | undefined;
-  /** For the prompt of a change: the files in unnamed volumes, once they are known. */
-  readonly unnamedData?: UnnamedDataReport | undefined;
   /** A message that occupies the footer until the next key. */
   readonly notice: Notice | undefined;
 }

@@ -626,17 +626,6 @@ test("y does not confirm a rollback before its prompt is shown", () => {
   expect(state.prompt).toBeUndefined();
 });
 
-test.each([
-  ["r", true],
-  ["-", true],
-  ["+", false],
-])("the prompt for %s names unnamed data only if its replica is removed", (key, isNamed) => {
-  const harness = new Harness(usual).press("G", key);
-  const holders = [{ namespace: "default", name: "web", replica: 2, unnamedData: ["/uploads"] }];
-  harness.state = { ...harness.state, unnamedData: { holders, unchecked: [] } };
-  expect(harness.lines.join().includes("/uploads")).toBe(isNamed);
-});
-
 function releasesPage(more: Partial<Fleet> = {}): Harness {
   const harness = new Harness(grouped, more).press("h");
   const list = Array.from({ length: 30 }, (_, at) => ({

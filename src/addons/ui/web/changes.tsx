@@ -11,8 +11,6 @@ import { callServer } from "./connection.ts";
 import { formatProblemSentences, sentence, withNotes } from "./sentences.ts";
 import { useAnswer } from "./use-answer.ts";
 import { Name, useWithTarget } from "./widgets.tsx";
-import { unnamedDataWarning } from "../../../model/storage/unnamed-data.ts";
-import { sanitize } from "../../../model/sanitize.ts";
 
 export type Change =
   | { readonly kind: "scale"; readonly deployment: DeploymentName; readonly replicas: number }
@@ -109,19 +107,7 @@ function ConfirmDialog({ change, ...props }: DialogProps & { readonly change: Ch
           ? "A new replica will replace the current one."
           : `A rolling update will replace all ${is?.desired ?? 0} replicas.`}
       </p>
-      <DataWarning row={props.row} />
     </Confirm>
-  );
-}
-
-/** Names the files in unnamed volumes that are deleted with all replicas except the first `kept`. */
-function DataWarning({ row, kept }: { readonly row: DeploymentRow; readonly kept?: number }) {
-  const { answer } = useAnswer("unnamedData", row.key);
-  const warning = answer && unnamedDataWarning("This change", answer, kept);
-  return warning === undefined ? null : (
-    <p class="bad" role="alert">
-      {sanitize(warning)}.
-    </p>
   );
 }
 
@@ -161,7 +147,6 @@ function ScaleDialog({ row, initial, onDone, onClose }: DialogProps & { readonly
       <p class="muted">
         It has {desired} now.{typed === "0" && " With 0 it stops, but is not deleted."}
       </p>
-      {typed !== "" && Number(typed) < desired && <DataWarning row={row} kept={Number(typed)} />}
       {scale !== undefined && (
         <p class="muted">
           {formatRefusalMessage(formatAutoscaled(row.label, scale))}.{" "}
@@ -208,7 +193,6 @@ function RollbackDialog({ row, to, onDone, onClose }: DialogProps & { readonly t
         Volumes keep their data. Shared secrets and configs keep their current values, but values from the
         manifest or from Kubernetes objects are rolled back.
       </p>
-      <DataWarning row={row} />
       <p class="bad" role="status">
         {warning}
       </p>

@@ -27,7 +27,6 @@ import { waitWithProgress } from "../wait-with-progress.ts";
 import { printWriteNotes, showWrites, waitTimeoutMsDefault } from "../writes.ts";
 import { messageOutput } from "./file-messages.ts";
 import { declaredKeys } from "../../../applying/declared.ts";
-import { announceLoss } from "../../terminal/confirm.ts";
 import { gitCommitOf } from "../../../applying/releases/git-commit.ts";
 import { authorOf, undoCommand } from "../releases/application.ts";
 import { applyAtomically, requireApplication } from "../releases/atomic.ts";
@@ -99,7 +98,6 @@ export function registerApply(program: Program, context: CliContext): void {
         built,
         areRunning,
         onMessages,
-        onDataLoss: (warnings) => announceLoss(context.console, flags, warnings),
       };
       const onApplied = async (applied: Applied): Promise<Applied> => {
         await noteGitops(applied.writes);

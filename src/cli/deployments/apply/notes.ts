@@ -19,7 +19,6 @@ export function formatNote(key: Key, note: Note): string {
     case "file":
     case "compose":
     case "release":
-    case "unnamed-data":
     case "not-known":
     case "not-scraped":
     case "sleeps-without-ports":

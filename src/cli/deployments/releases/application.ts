@@ -12,7 +12,6 @@ import { formatName, formatSubject } from "../../../format/volume-names.ts";
 import type { ApplicationKey, UndoPlan } from "../../../model/deployment/release.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { shortList } from "../../../model/short-list.ts";
-import type { DiscardOption } from "../../../model/storage/volume-move.ts";
 import { show } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { SeveralFailures } from "../../terminal/failure.ts";
@@ -60,7 +59,7 @@ export async function undoApplication(
   context: CliContext,
   client: MusterClient,
   key: ApplicationKey,
-  flags: WriteFlags & DiscardOption & { readonly to?: number },
+  flags: WriteFlags & { readonly to?: number },
 ): Promise<void> {
   const noteGitops = await prepareGitopsNotes(context, flags, client, [{ ...key, name: key.application }]);
   const before = (await client.deployments(key.namespace)).filter(isKnown);
@@ -121,11 +120,10 @@ export function undoCommand(key: ApplicationKey, to?: number): string {
 export function failuresOf({ plan, refusals }: Undone): readonly unknown[] {
   if (refusals.length === 0 && !plan.kept.some(({ isBlocked }) => isBlocked)) return [];
   const message = `the undo of ${plan.namespace}/${plan.application} is incomplete`;
-  const hasFiles = plan.kept.some(({ hasUnnamedData }) => hasUnnamedData);
   const next =
-    refusals.length === 0 && !hasFiles
+    refusals.length === 0
       ? 'apply the earlier files to restore the deployments that are listed as "not undone"'
-      : `${undoCommand(plan, plan.to)} ${hasFiles ? "--discard-unnamed deletes those files and finishes it" : "tries the rest again"}`;
+      : `${undoCommand(plan, plan.to)} tries the rest again`;
   return [...refusals, new CommandFailure({ code: "failed", message, next })];
 }
 

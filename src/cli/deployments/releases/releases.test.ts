@@ -217,15 +217,6 @@ test("an undo of a rename creates the pruned deployment again, with its port and
   expect(events).toMatch(/rollback to version \d+: 0 replicas/);
 });
 
-test("an undo leaves a replica with files in an unnamed volume, unless --discard-unnamed is given", async () => {
-  for (const version of [1, 2]) await run(`${apply} --wait`, service("web", version));
-  for (const container of node.world.node(1).machine.all()) container.writtenVolumes = ["/uploads"];
-  expect(await attempt(undo)).toMatchObject({ code: 1, out: expect.stringContaining('"/uploads"') });
-  expect(await versionOf("web")).toBe("2");
-  await run(`${undo} --discard-unnamed`);
-  expect(await versionOf("web")).toBe("1");
-});
-
 test("an undo restores Kubernetes objects, and keeps the current value of a Secret", async () => {
   const files = (value: string) => [
     deployment("web", "envFrom: [{configMapRef: {name: app}}, {secretRef: {name: db}}]", value.length),

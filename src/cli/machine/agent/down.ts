@@ -11,11 +11,8 @@ import { usageFailure } from "../../terminal/failure.ts";
 import { connect, dataDirectoryOf, show, type AgentFlags, type Program } from "../../root.ts";
 import { isShuttingDown } from "../systemd/halt-unit.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { unnamedDataProblem } from "../../../model/storage/unnamed-data.ts";
 import { announceLoss } from "../../terminal/confirm.ts";
-import { discardOption } from "../../terminal/discard-option.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
-import type { DiscardOption } from "../../../model/storage/volume-move.ts";
 import { noteSnapshots } from "../nodes/snapshots-note.ts";
 import { isHolderName, formatName } from "../../../format/volume-names.ts";
 
@@ -35,7 +32,6 @@ export function registerDown(program: Program, context: CliContext): void {
       "leave even if deployments lose their quorum and can no longer be changed, or lose their only current copy",
     )
     .option("--forget", "leave permanently, and remove the fleet's keys from this machine")
-    .option(...discardOption)
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const kept = options.keep === true;
@@ -76,7 +72,6 @@ export function registerDown(program: Program, context: CliContext): void {
       const stores = isAlone ? await storesNeeding(client, name) : [];
       if (stores.length > 0 && isToForget && options.force !== true) throw lastCopyError(name, stores);
       if (isAlone && isToForget) await noteLostSpecs(context, client, flags);
-      if (!kept) await warnOfLocalUnnamedData(context, client, flags);
       if (!kept) await noteSnapshots(client, context, { id, name });
       const result = await client.down(kept, options.force === true).catch((error: unknown): DownView => {
         // The agent responded a moment ago, so a closed connection means that the agent has exited.
@@ -113,18 +108,6 @@ function leasesNote(leases: readonly ExpiringLease[]): string {
     .join(", ");
   const seconds = Math.floor(Math.min(...leases.map(({ stopsInMs }) => stopsInMs)) / 1_000);
   return `note: start the agent within ${seconds} s, or replicas of ${names} stop, because their leases run out\n`;
-}
-
-async function warnOfLocalUnnamedData(
-  { console }: CliContext,
-  client: MusterClient,
-  flags: DiscardOption & { readonly json?: true; readonly force?: true },
-): Promise<void> {
-  if (flags.discardUnnamed === true) return;
-  const own = await client.promises("node", {}).catch(ignoreRefusal);
-  const loss = unnamedDataProblem("leaving", own?.promises ?? []);
-  if (loss !== undefined)
-    await announceLoss(console, flags, [loss.message], flags.force === true ? undefined : discardOption[0]);
 }
 
 /** `--forget` deletes the machine's Raft logs, which no other machine can take over now. */

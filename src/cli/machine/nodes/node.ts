@@ -1,8 +1,6 @@
 /** `muster node ...`: adds, upgrades, drains, cordons, labels, taints and permanently removes machines. */
 import type { NodeAvailability } from "../../../api/fleet.ts";
 import { noChange, type LabelsAndTaintsChange } from "../../../model/fleet/labels-and-taints.ts";
-import { refuseUnnamedData } from "../../../client/queries/drain-data-check.ts";
-import { discardOption } from "../../terminal/discard-option.ts";
 import { DrainWatch } from "../../../client/waiting/drain-watch.ts";
 import { heldOn, type HeldThere } from "../../../client/waiting/drained.ts";
 import { CommandFailure } from "../../../client/failures.ts";
@@ -93,7 +91,6 @@ function registerDrain(node: ReturnType<typeof nodeCommand>, context: CliContext
     .option("--keep-copies", "leave the second copies of replicated volumes on a machine that returns soon")
     .option("--move-data", "also move the volumes, one at a time, each to a machine that fits")
     .option("--within <duration>", `with --move-data: ${withinHelp}`, flag(parseWithin))
-    .option(...discardOption)
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), drainTimeoutMs)
     .action(async (wanted, options, command) => {
       const flags = command.optsWithGlobals();
@@ -111,7 +108,6 @@ function registerDrain(node: ReturnType<typeof nodeCommand>, context: CliContext
           "--keep-copies leaves data on the machine, so it cannot be used with --move-data",
           "remove one of the two",
         );
-      if (options.discardUnnamed !== true) await refuseUnnamedData(client, wanted, options.moveData === true);
       await warnBeforeDrain(client, context, wanted);
       const mover = new Mover(client, context, options);
       const drained = await client.setAvailability(

@@ -14,7 +14,6 @@ import { deploymentBrief, deploymentInFull } from "./deployment.ts";
 import { fleetTable } from "./fleet-table.ts";
 import { withSeverity } from "./health.ts";
 import { ingressSheet, keysSheet, machinesSheet, promisesSheet, type Sheet } from "./sheets.ts";
-import { unnamedDataWarning } from "../../../../model/storage/unnamed-data.ts";
 
 /** Returns the height of the header. A small screen omits its second line, and a tiny one omits the header. */
 function rowsAbove({ rows }: Size): number {
@@ -164,9 +163,7 @@ function footerOf(state: State, columns: number, hasMore: boolean): readonly Lin
       prompt.kind === "undo"
         ? [[dim("─".repeat(columns - 1))], ...undoQuestion(prompt, fleet.viewModel.nowMs)]
         : [confirmationOf(prompt)];
-    const lines = parts
-      .toSpliced(-1, 0, ...dataWarningOf(prompt, state))
-      .flatMap((part) => paragraph([], part, columns - 1));
+    const lines = parts.flatMap((part) => paragraph([], part, columns - 1));
     return [...lines.slice(0, -1), [...(lines.at(-1) ?? []), span(" ")]];
   }
   if (prompt !== undefined) return [[span(`/${prompt.kind === "find" ? find : logs?.search}`)]];
@@ -183,13 +180,6 @@ function footerOf(state: State, columns: number, hasMore: boolean): readonly Lin
   const reason =
     fleet.silence?.reason ?? (logs !== undefined && logs.entries.length > 0 ? logs.problem : undefined);
   return [...(reason === undefined ? [] : [[span(reason)]]), lineOf(count)];
-}
-
-function dataWarningOf(change: Change, { unnamedData }: State): readonly Line[] {
-  if (unnamedData === undefined || (change.kind === "scale" && change.to >= change.from)) return [];
-  if (change.kind === "undo" && change.to === change.view.rollout?.version) return [];
-  const warning = unnamedDataWarning("this change", unnamedData, change.kind === "scale" ? change.to : 0);
-  return warning === undefined ? [] : [[bad(`! ${warning}`)]];
 }
 
 function confirmationOf(change: Exclude<Change, Undo>): Line {
