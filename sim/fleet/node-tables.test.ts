@@ -64,7 +64,6 @@ test("a leader forgets the oldest machines that refused a replica, restarted or 
     balance.check(step);
     const later = { ...step, now: now + hourMs / 2 };
     balance.check(later);
-    for (const promise of state.promises.keys()) balance.recordResponse(promise, false);
     expect(balance.check(later)?.to).toBe(node);
     // The move fails: the successor's slot is filled on another node.
     balance.check({ ...later, state: { ...state, replacements: new Map().set(0, 1).set(1, 0) } });

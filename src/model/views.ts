@@ -205,6 +205,8 @@ export interface DeploymentView {
    * data.
    */
   readonly homes?: readonly { readonly replica: number; readonly node: NodeId; readonly nodeName: string }[];
+  /** The `VOLUME` paths of the images at which the replicas keep files although the spec has no mount there. */
+  readonly unnamedData?: readonly string[];
   /** The copies of each slot that has replicated volumes. Absent if there are none, or if no cohort member responds. */
   readonly copies?: readonly CopiesView[];
   /** Absent if the deployment needs no standby copy of its images, in a watch, and without a leader. */

@@ -176,8 +176,6 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         return this.#leader?.standby.handleResponse(input, now);
       case "standby-changed":
         return this.#leader?.standby.askAgain(input.node, now);
-      case "unnamed-data-answer":
-        return this.#leader?.balance.recordResponse(input.promise, input.hasData);
       case "peer-progress":
         return this.#leader?.progress(input.node, input.caughtUp);
       case "other":

@@ -183,8 +183,6 @@ export type CohortInput =
     }
   /** The machines of the volumes in `watchedVolumesOf`. Repeated when one of the volumes has been mounted. */
   | { readonly kind: "volumes"; readonly volumes: ReadonlyMap<string, VolumeNodes> }
-  /** The response to `ask-unnamed-data`. A failed call produces no input. */
-  | { readonly kind: "unnamed-data-answer"; readonly promise: PromiseId; readonly hasData: boolean }
   /** The response to `ask-load`. A failed call produces no input. */
   | { readonly kind: "load-answer"; readonly node: NodeId; readonly containers: readonly ContainerPast[] }
   /** The response to `award`. A failed call produces no input, and the award is resent. */
@@ -337,11 +335,6 @@ export type CohortEffect =
   /** Asks a node for a standby copy. `request` is not sent; the driver returns it with the response. */
   | ({ readonly kind: "keep-images"; readonly to: NodeId; readonly request: number } & StandbyRequest)
   | { readonly kind: "release-images"; readonly to: NodeId; readonly deployment: DeploymentId }
-  /**
-   * Asks a replica's node whether the replica has files outside named volumes, which a move would destroy
-   * (`model/storage/unnamed-data.ts`).
-   */
-  | { readonly kind: "ask-unnamed-data"; readonly to: NodeId; readonly promise: PromiseId }
   /** Has this node reserve the stop in a budget that other deployments share. Success appears in the log. */
   | { readonly kind: "reserve-stop"; readonly promise: PromiseId }
   /** Asks a node for the CPU usage of the deployment's containers in the last `steps` samples. */

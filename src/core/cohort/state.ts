@@ -156,6 +156,8 @@ export interface CohortState {
    * down.
    */
   readonly homes: ReadonlyMap<number, NodeId>;
+  /** The `VOLUME` paths at which replicas without a mount have kept files (model/storage/replica-data.ts). */
+  readonly unnamedData?: readonly string[];
   /** By slot, the copies of its replicated volumes. A record lasts as long as an entry of `homes`. */
   readonly copies: ReadonlyMap<number, SlotCopies>;
   /** Set for good once copies are known to exist. A slot may then have copies although it has no record. */
@@ -217,6 +219,7 @@ export function protocolOfState(state: CohortState): number {
   const { spec, heldUpdate, templates, rollout } = state;
   return Math.max(
     protocolOfSpec(spec),
+    state.unnamedData === undefined ? 0 : 7,
     ...activeRuns(state.job).map(({ settings }) => protocolOfJob(settings)),
     heldUpdate === undefined ? 0 : protocolOfSpec(heldUpdate.spec),
     ...templates.values().map(protocolOfTemplate),

@@ -3,14 +3,34 @@
  * `VOLUME` paths. An apply gives each such path a volume. A replica whose template lacks that mount keeps the
  * files in the same volume, and reports the path as `unnamedData`.
  */
-import type { ContainerTemplate, DeploymentSpec, Mount, ReplicaTemplate } from "../deployment/spec.ts";
-import { allVolumeMountsOf, keepsData, mainContainer, type VolumeMount } from "../deployment/template.ts";
+import {
+  deploymentName,
+  type ContainerTemplate,
+  type DeploymentSpec,
+  type Mount,
+  type ReplicaTemplate,
+} from "../deployment/spec.ts";
+import {
+  allVolumeMountsOf,
+  keepsData,
+  mainContainer,
+  portNeedsOf,
+  type VolumeMount,
+} from "../deployment/template.ts";
 import { isSystemPath } from "../container/system-paths.ts";
 import { isWithin } from "../container/tree-path.ts";
+import { mostPerNode } from "../scheduling/constraints.ts";
+import { isGuest } from "./guest.ts";
 
 export type BindMount = Extract<Mount, { kind: "bind" }>;
 
 export type DataFields = Pick<DeploymentSpec, "template" | "update" | "place">;
+
+/** A cohort's state or a deployment's view. */
+export interface DataHolder {
+  readonly spec: DataFields;
+  readonly unnamedData?: readonly string[] | undefined;
+}
 
 /** The host paths that hold devices, sockets, the kernel's state or the time zone. */
 const systemSource =
@@ -35,17 +55,51 @@ export function dataBindsOf({ initContainers, containers }: ReplicaTemplate): re
     });
 }
 
+/** Returns whether the replica has replicated volumes, and so follows them to another machine. */
+export function failsOverWithData(template: ReplicaTemplate): boolean {
+  return template.copies !== undefined || isGuest(template);
+}
+
 /**
  * Returns the bind mounts that tie a replica to its machine. With `start-first`, the user declares that the paths
  * are shared storage. A replica of an `everywhere` deployment never changes its machine.
  */
 export function tyingBindsOf({ template, update, place }: DataFields): readonly BindMount[] {
-  return update?.order === "start-first" || place?.everywhere === true ? [] : dataBindsOf(template);
+  const isFree = update?.order === "start-first" || place?.everywhere === true || failsOverWithData(template);
+  return isFree ? [] : dataBindsOf(template);
+}
+
+/** Returns whether all replicas run on one machine, so that they see the same files in their bind mounts. */
+export function sharesBinds(spec: DeploymentSpec): boolean {
+  // Replicas that must run apart, or that have names of their own, each get the folder of their machine.
+  const isApart =
+    mostPerNode(spec.place, deploymentName(spec)) !== Infinity ||
+    portNeedsOf(spec.template).holdsPorts === true ||
+    spec.ordinals !== undefined;
+  return !isApart && tyingBindsOf(spec).length > 0;
+}
+
+/** Returns the paths that no mount of the template covers. */
+export function unmountedPaths({ containers }: ReplicaTemplate, paths: readonly string[]): readonly string[] {
+  const mounts = containers.flatMap((container) => container.mounts);
+  return paths.filter((path) => !mounts.some(({ target }) => isWithin(path, target)));
+}
+
+/** Returns the `VOLUME` paths that tie the replicas to their machines although the spec has no mount for them. */
+export function tyingImagePathsOf({ spec, unnamedData = [] }: DataHolder): readonly string[] {
+  const isFree =
+    unnamedData.length === 0 || spec.place?.everywhere === true || failsOverWithData(spec.template);
+  return isFree ? [] : unmountedPaths(spec.template, unnamedData);
 }
 
 /** Returns whether the spec gives its replicas data that is only on their machines. */
 export function hasLocalData(spec: DataFields): boolean {
   return keepsData(spec.template) || tyingBindsOf(spec).length > 0;
+}
+
+/** Returns whether a replica that has run stays with its data. */
+export function isTiedToData(holder: DataHolder): boolean {
+  return hasLocalData(holder.spec) || tyingImagePathsOf(holder).length > 0;
 }
 
 /** Returns the mount that keeps the files of an anonymous Compose volume or of an image's `VOLUME`. */

@@ -102,14 +102,6 @@ async function execute(
       member.feed({ kind: "release-answer", node, ...response });
       return;
     }
-    case "ask-unnamed-data": {
-      const { promise } = pendingCall;
-      const { json } = await peers.call(node, methods.promises, {}, loadTimeoutMs);
-      const views = peers.decoded(node, methods.promises, () => jsonAs(promiseViewsSchema, json));
-      const held = views.find((one) => one.promise === promise);
-      member.feed({ kind: "unnamed-data-answer", promise, hasData: held?.unnamedData !== undefined });
-      return;
-    }
     case "ask-load": {
       const { namespace, name, steps } = pendingCall;
       const request = { namespaces: [namespace], name, steps, containersMax: replicasMax };

@@ -295,6 +295,7 @@ export const cohortCommandSchema = byKind([
     ...stamp,
     kind: v.literal("report"),
     batches: v.array(v.object({ node: idSchema, reports: v.array(reportSchema) })),
+    ties: v.exactOptional(v.object({ promises: promiseIdsSchema, unnamedData: v.array(v.string()) })),
   }),
   v.object({
     ...stamp,
@@ -480,6 +481,7 @@ export const cohortStateSchema = v.object({
   requests: v.array(v.tuple([requestIdSchema, requestOutcomeSchema])),
   homes: v.exactOptional(v.array(v.tuple([countSchema, idSchema]))),
   copies: v.exactOptional(v.array(v.tuple([countSchema, slotCopiesSchema]))),
+  unnamedData: v.exactOptional(v.array(v.string())),
   hadCopies: v.exactOptional(v.literal(true)),
   series: v.exactOptional(seriesSchema),
   priorLine: v.exactOptional(lineSchema),

@@ -249,6 +249,12 @@ export function deploymentFieldsOf(is: ViewRules) {
     ),
     epoch: is.count,
     replicas: v.array(replicaViewOf(is)),
+    unnamedData: optional(
+      described(
+        v.array(text),
+        "The VOLUME paths at which the replicas keep files, and the spec has no mount.",
+      ),
+    ),
     homes: optional(
       described(
         v.array(is.object({ replica: is.count, node: text, nodeName: text })),

@@ -14,6 +14,8 @@ import { isSpent } from "../run-once.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "./leader-step.ts";
 import { areSameWarnings } from "../../../model/usage/warnings.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { DataTies } from "../scheduling/data-ties.ts";
 
 type Batches = readonly {
   readonly node: NodeId;
@@ -23,6 +25,7 @@ type Batches = readonly {
 export class ReportBatcher {
   readonly #waiting = new Map<NodeId, Map<PromiseId, InstanceReport>>();
   readonly #inFlight = new Set<PromiseId>();
+  readonly #ties = new DataTies();
   /**
    * The highest sequence number received for each promise. Some reports are never logged, so the logged
    * sequence number alone cannot identify a report that arrives out of order.
@@ -35,6 +38,7 @@ export class ReportBatcher {
     this.#forgetGone(step.state);
     for (const report of reports) {
       const promise = ownOf(step.state, node, report.promise);
+      if (promise !== undefined && report.seq >= promise.seq) this.#ties.observe(report);
       if (promise === undefined && report.phase !== "stopped") unknown.push(report.promise);
       else if (promise !== undefined && hasLostVolume(step, promise, report)) {
         if (report.phase === "stopped" && promise.phase !== "completed")
@@ -86,7 +90,9 @@ export class ReportBatcher {
   }
 
   advance(step: LeaderStep): void {
-    if (this.#waiting.size === 0 || step.isInFlight("report")) return;
+    if (step.isInFlight("report")) return;
+    const ties = this.#ties.missing(step);
+    if (this.#waiting.size === 0 && ties === undefined) return;
     const isNew = ({ promise, seq }: InstanceReport): boolean =>
       seq > (step.state.promises.get(promise)?.seq ?? seq);
     const batches = [...this.#waiting]
@@ -96,9 +102,9 @@ export class ReportBatcher {
       }))
       .filter(({ reports }) => reports.length > 0);
     this.#waiting.clear();
-    if (batches.length === 0) return;
+    if (batches.length === 0 && ties === undefined) return;
     for (const { reports } of batches) for (const { promise } of reports) this.#inFlight.add(promise);
-    step.propose({ kind: "report", batches });
+    step.propose({ kind: "report", batches, ...omitUndefined({ ties }) });
   }
 
   committed(step: LeaderStep, batches: Batches): void {

@@ -25,6 +25,7 @@ import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import { mayBreakEarly } from "../storage/early-break.ts";
 import { convertFormerVersions } from "../shared-volumes/former-versions.ts";
 import { activeRuns } from "../../../model/jobs/job-state.ts";
+import { applyTies } from "../scheduling/data-ties.ts";
 
 type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
 
@@ -95,6 +96,7 @@ export function applyResponse(draft: Draft, change: Change<"answer">): void {
 export function applyReports(draft: Draft, change: Change<"report">): void {
   for (const { node, reports } of change.batches)
     for (const report of reports) applyReport(draft, node, report);
+  if (change.ties !== undefined) applyTies(draft, change.ties);
 }
 
 function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {

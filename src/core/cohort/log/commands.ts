@@ -197,6 +197,7 @@ export type LeaderChange =
         readonly node: NodeId;
         readonly reports: readonly InstanceReport[];
       }[];
+      readonly ties?: Ties;
     }
   /** Marks these promises as broken, which frees their slots immediately. */
   | {
@@ -316,3 +317,10 @@ export type OwnChange =
   LeaderChange | (Extract<UserChange, { kind: "forget-data" | "delete" | "reserve-stop" }> & RequestStamp);
 
 export type CohortCommand = (UserChange & RequestStamp & CommandStamp) | (LeaderChange & CommandStamp);
+
+/** Data outside the template's volumes (scheduling/data-ties.ts). */
+export interface Ties {
+  /** The replicas whose slots now have data on their nodes. */
+  readonly promises: readonly PromiseId[];
+  readonly unnamedData: readonly string[];
+}

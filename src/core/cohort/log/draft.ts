@@ -55,6 +55,7 @@ export interface Draft {
   awaitedVersions: CohortState["awaitedVersions"];
   heldUpdate: CohortState["heldUpdate"];
   homes: CohortState["homes"];
+  unnamedData: CohortState["unnamedData"];
   copies: CohortState["copies"];
   closed: CohortState["closed"];
   startedSlots: CohortState["startedSlots"];
@@ -108,6 +109,7 @@ export function openDraft(
     awaitedVersions: base.awaitedVersions,
     heldUpdate: base.heldUpdate,
     homes: base.homes,
+    unnamedData: base.unnamedData,
     copies: base.copies,
     closed: base.closed,
     startedSlots: base.startedSlots,
@@ -192,7 +194,7 @@ export function closeDraft(draft: Draft): CohortState {
     awaits: draft.awaits,
     awaitedVersions: draft.awaitedVersions,
     heldUpdate: draft.heldUpdate,
-    ...omitUndefined({ locks: draft.locks }),
+    ...omitUndefined({ locks: draft.locks, unnamedData: draft.unnamedData }),
     homes: draft.homes,
     copies: draft.copies,
     ...(base.hadCopies === true || base.spec.template.copies !== undefined ? { hadCopies: true } : {}),

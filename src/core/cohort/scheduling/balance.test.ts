@@ -1,23 +1,17 @@
 import { expect, test } from "bun:test";
 import { asCause } from "../../../model/causes/cause.ts";
 import { defaultCohortOptions as options } from "../options.ts";
-import { running, type Harness } from "../testing/harness.ts";
+import { running } from "../testing/harness.ts";
 
 const whole = ["g/1 0@b promised", "g/2 1@c promised"];
 /** This deployment's staggered delay lies between `balanceMs` and this time. */
 const turn = 3.5 * options.balanceMs;
 const longest = 5 * options.balanceMs;
 
-function holderAnswers(harness: Harness, hasData: boolean): Harness {
-  for (const { promise } of harness.takeEffects("ask-unnamed-data"))
-    harness.feed({ kind: "unnamed-data-answer", promise, hasData });
-  return harness;
-}
-
 test("a replica moves to a less busy node, starts there first, and then stays", () => {
   const harness = running().members({ promises: { a: 0, b: 2, c: 9 } });
   expect(harness.pass(options.balanceMs - 1).places()).toEqual(whole);
-  expect(holderAnswers(harness.pass(turn), false).places()).toEqual([...whole, "g/3 2@a awarded"]);
+  expect(harness.pass(turn).places()).toEqual([...whole, "g/3 2@a awarded"]);
   expect(harness.takeEffects("call")).toEqual([]);
   harness.feed({ kind: "award-answer", node: "a", results: [{ promise: "g/3" }] });
   harness.report("a", "g/3", 1, "running").report("c", "g/2", 2, "stopped");
@@ -40,18 +34,10 @@ test("an imbalance that resolves in time moves nothing", () => {
   expect(harness.pass(longest).places()).toEqual(whole);
 });
 
-test("a replica stays while its node is unresponsive, and permanently if it has unnamed data", () => {
-  const harness = running().members({ promises: { a: 0, b: 2, c: 9 } });
-  expect(harness.pass(longest).places()).toEqual(whole);
-  expect(holderAnswers(harness, true).pass(longest).places()).toEqual(whole);
-  expect(harness.takeEffects("ask-unnamed-data")).toEqual([]);
-});
-
 test("a node that refuses the move is avoided, and the replica stays", () => {
   const harness = running()
     .members({ promises: { a: 0, b: 9, c: 9 } })
     .pass(longest);
-  holderAnswers(harness, false);
   const refusal = { node: "a", reason: "policy", detail: asCause("refuses the image") } as const;
   harness.feed({ kind: "award-answer", node: "a", results: [{ promise: "g/3", refusal }] });
   harness.offers({ a: 0, b: 0, c: 1 }).pass(longest);

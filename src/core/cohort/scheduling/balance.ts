@@ -2,9 +2,6 @@
  * Rebalancing. When a node joins or returns, leaders move replicas to it from busier nodes. Each leader waits
  * for its own staggered delay and checks again before moving a replica. A leader thus sees the earlier moves
  * of other leaders, and makes no needless move. Every move reduces the imbalance, which prevents flapping.
- *
- * A replica with "unnamed data" (files outside named volumes) stays, because a move would destroy those
- * files. The leader asks the replica's node about such files just before each move.
  */
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
@@ -27,8 +24,9 @@ import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.
 import { shortageOf } from "../../../model/scheduling/resources.ts";
 import { withinHolderLimit } from "./fleet-search.ts";
 import { forbidsMoves } from "../../../model/deployment/disruption.ts";
-import { forgetUnknownNodes } from "../fleet.ts";
+import { forgetUnknownNodes, outdatedNodeNames } from "../fleet.ts";
 import { cdiDevicesOf } from "../../../model/container/cdi.ts";
+import { isTiedToData } from "../../../model/storage/replica-data.ts";
 
 export interface Move {
   readonly promise: PromiseId;
@@ -43,24 +41,13 @@ export interface Move {
  */
 const surplusMin = 3;
 const surplusShare = 0.2;
-/** Time to wait for a response from the replica's node before retrying. */
-const retryMs = 10_000;
 
 export class Balance {
   #unevenSince: Instant | undefined;
   #move: Move | undefined;
   /** Nodes that were the target of a move and did not accept the replica. */
   readonly #avoided = new Set<NodeId>();
-  /** Promises whose replicas must not move, because they have files outside named volumes. */
-  readonly #pinned = new Set<PromiseId>();
-  #query: { readonly promise: PromiseId; readonly againAt: Instant; readonly isFree: boolean } | undefined;
   #deadline: Instant | undefined;
-
-  recordResponse(promise: PromiseId, hasUnnamedData: boolean): void {
-    if (this.#query?.promise !== promise) return;
-    if (hasUnnamedData) this.#pinned.add(promise);
-    else this.#query = { ...this.#query, isFree: true };
-  }
 
   deadline(): Instant | undefined {
     return this.#deadline;
@@ -85,12 +72,10 @@ export class Balance {
     const open = withinHolderLimit(step, [...fleet.alive.values()], ({ id }) => id).filter(
       ({ id }) => !this.#avoided.has(id),
     );
-    for (const id of this.#pinned) if (!state.promises.has(id)) this.#pinned.delete(id);
-    const move =
-      isSteady(state) && !isPacked(state.spec.place) ? bestMove(step, open, this.#pinned) : undefined;
-    if (move === undefined) {
+    const move = isSteady(state) && !isPacked(state.spec.place) ? bestMove(step, open) : undefined;
+    // The state does not show which replicas have data until all nodes support protocol 7.
+    if (move === undefined || outdatedNodeNames(fleet, 7).length > 0) {
       this.#unevenSince = undefined;
-      this.#query = undefined;
       return undefined;
     }
     this.#unevenSince ??= now;
@@ -99,25 +84,9 @@ export class Balance {
       this.#deadline = dueAt;
       return undefined;
     }
-    if (!this.#isFree(step, move)) return undefined;
     this.#unevenSince = undefined;
-    this.#query = undefined;
     this.#move = move;
     return move;
-  }
-
-  /**
-   * Returns whether the replica's node has confirmed that the replica has no unnamed data, and queries the
-   * node otherwise.
-   */
-  #isFree({ now, emit }: LeaderStep, { promise, from }: Move): boolean {
-    if (this.#query?.promise === promise && this.#query.isFree) return true;
-    if (this.#query?.promise !== promise || now >= this.#query.againAt) {
-      this.#query = { promise, againAt: now + retryMs, isFree: false };
-      emit({ kind: "ask-unnamed-data", to: from, promise });
-    }
-    this.#deadline = this.#query.againAt;
-    return false;
   }
 }
 
@@ -141,7 +110,7 @@ function isSteady(state: CohortState): boolean {
   // because the leader does not know where that deployment runs.
   const isBound = isEverywhere(spec.place) || (spec.place?.on ?? []).some((one) => one.startsWith("runs"));
   if (isBound || spec.guarantee === "exclusive" || !canOverlap(spec.template)) return false;
-  if (spec.ordinals !== undefined || forbidsMoves(spec.disruption)) return false;
+  if (isTiedToData(state) || spec.ordinals !== undefined || forbidsMoves(spec.disruption)) return false;
   if (spec.update?.strategy === "recreate") return false;
   if (stopsBeforeMoving(spec.template, spec.update?.order)) return false;
   // Moving a floating IP breaks every connection to it.
@@ -152,11 +121,7 @@ function isSteady(state: CohortState): boolean {
   return running.length === promises.size && running.length === wantedSlots(state).length;
 }
 
-function bestMove(
-  { state, fleet }: LeaderStep,
-  open: readonly Candidate[],
-  pinned: ReadonlySet<PromiseId>,
-): Move | undefined {
+function bestMove({ state, fleet }: LeaderStep, open: readonly Candidate[]): Move | undefined {
   const { spec, promises } = state;
   const needs = requestOf(spec.template);
   const zones = heldInZones(state, fleet);
@@ -173,7 +138,7 @@ function bestMove(
       shortageOf(node.free, needs) === undefined,
   );
   let best: { readonly move: Move; readonly gain: number } | undefined;
-  for (const promise of highestOfEachNode(promises.values().filter(({ id }) => !pinned.has(id)))) {
+  for (const promise of highestOfEachNode(promises.values())) {
     const from = fleet.alive.get(promise.node);
     if (from?.promises === undefined) continue;
     for (const to of targets) {

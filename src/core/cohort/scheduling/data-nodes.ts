@@ -1,5 +1,5 @@
 /**
- * Data locality: `homes` maps each slot to the node that has its data. A slot that has written to a volume
+ * Data locality: `homes` maps each slot to the node that has its data. A slot that has written data
  * starts only on that node, because an empty directory of the same name would be mistaken for the data. While
  * that node is down, the slot waits.
  */
@@ -13,9 +13,10 @@ import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { keepsData, keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { nodeName, type KnownFleet } from "../fleet.ts";
-import type { CohortState, PromiseRecord } from "../state.ts";
+import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import { joined, noReasons, type Reasons } from "./reasons.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
+import { isTiedToData, sharesBinds } from "../../../model/storage/replica-data.ts";
 
 export type DataNodes = ReadonlyMap<number, NodeId>;
 
@@ -24,15 +25,24 @@ export interface BoundSlot {
   readonly node: NodeId;
 }
 
-/** Splits the slots into those bound to one node and those that may run anywhere. */
+type DataState = Pick<CohortState, "homes" | "copies" | "spec" | "unnamedData">;
+
+/**
+ * Splits the slots into those bound to one node and those that may run anywhere. With `onlyVolumes`, other data
+ * binds no slot, as in the logs of all releases.
+ */
 export function slotsByDataNode(
-  { homes: dataNodes, copies, spec }: Pick<CohortState, "homes" | "copies" | "spec">,
+  state: DataState,
   slots: readonly number[],
+  { onlyVolumes = false }: { readonly onlyVolumes?: boolean } = {},
 ): { readonly bound: readonly BoundSlot[]; readonly free: readonly number[] } {
-  const hasData = keepsData(spec.template);
-  if (dataNodes.size === 0 || (!hasData && copies.size === 0)) return { bound: [], free: slots };
-  // Replicas that share a volume run on the same node.
-  const common = sharedVolumesOf(spec).length === 0 ? undefined : [...dataNodes.values()][0];
+  const { homes: dataNodes, copies, spec } = state;
+  if (dataNodes.size === 0) return { bound: [], free: slots };
+  const hasData = onlyVolumes ? keepsData(spec.template) : isTiedToData(state);
+  if (!hasData && copies.size === 0) return { bound: [], free: slots };
+  // Replicas that share a volume or a folder run on the same node.
+  const isShared = sharedVolumesOf(spec).length > 0 || (!onlyVolumes && sharesBinds(spec));
+  const common = isShared ? [...dataNodes.values()][0] : undefined;
   const bound: BoundSlot[] = [];
   const free: number[] = [];
   for (const replica of slots) {
@@ -41,6 +51,12 @@ export function slotsByDataNode(
     else bound.push({ replica, node });
   }
   return { bound, free };
+}
+
+/** Returns the free slots to schedule now. Replicas that share a folder wait until the first one has chosen its node. */
+export function slotsToPlace({ spec, promises }: CohortState, free: readonly number[]): readonly number[] {
+  if (free.length === 0 || !sharesBinds(spec)) return free;
+  return promises.values().some((one) => isServing(one) && !hasRun(one.phase)) ? [] : free.slice(0, 1);
 }
 
 /**

@@ -22,7 +22,7 @@ type State = Pick<
 
 /** Returns whether a `gone-on` entry applies to the promise. Every release must give the same result. */
 export function mayReinstate(state: State, promise: PromiseRecord): boolean {
-  return fitsSlot(state, promise) && occupantOf(state, promise) === undefined;
+  return fitsSlot(state, promise, true) && occupantOf(state, promise) === undefined;
 }
 
 function occupantOf({ promises }: State, { replica }: PromiseRecord): PromiseRecord | undefined {
@@ -30,7 +30,7 @@ function occupantOf({ promises }: State, { replica }: PromiseRecord): PromiseRec
 }
 
 /** Returns whether the promise is broken, and its slot could be awarded to the same node with the same version. */
-function fitsSlot(state: State, promise: PromiseRecord): boolean {
+function fitsSlot(state: State, promise: PromiseRecord, onlyVolumes = false): boolean {
   const { node, replica, templateHash } = promise;
   // A job's replica is never reinstated, because the run has already counted that attempt as lost.
   if (workloadOf(state.spec).kind === "job") return false;
@@ -42,7 +42,7 @@ function fitsSlot(state: State, promise: PromiseRecord): boolean {
     state.rollout?.former.some((one) => one.templateHash === templateHash) === true;
   return (
     (templateHash === state.templateHash || isKept || isFilling(state, templateHash)) &&
-    slotsByDataNode(state, [replica]).bound.every((slot) => slot.node === node)
+    slotsByDataNode(state, [replica], { onlyVolumes }).bound.every((slot) => slot.node === node)
   );
 }
 

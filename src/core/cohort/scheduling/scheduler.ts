@@ -19,7 +19,7 @@ import {
 import type { Instant } from "../../machine.ts";
 import { OfferRound } from "./offer-round.ts";
 import { DataNodeScheduler } from "./data-node-scheduler.ts";
-import { awaited, slotsByDataNode, type BoundSlot } from "./data-nodes.ts";
+import { awaited, slotsByDataNode, slotsToPlace, type BoundSlot } from "./data-nodes.ts";
 import { areLogged, joined, noPlace, noReasons, type Reasons } from "./reasons.ts";
 import {
   forgetUnknownNodes,
@@ -198,7 +198,8 @@ export class Scheduler {
   /** Advances the scheduling of the missing slots by one step. */
   advance(step: LeaderStep, missing: readonly number[], update: Reasons = noReasons): void {
     forgetUnknownNodes(this.#backoffs, step.fleet);
-    const { bound, free } = slotsByDataNode(step.state, missing);
+    const { bound, free: unbound } = slotsByDataNode(step.state, missing);
+    const free = slotsToPlace(step.state, unbound);
     this.#awardExpected(step, free);
     const dataNode = this.#dataNodes.advance(step, bound, {
       uncleared: nodesToClear(step.state),

@@ -13,6 +13,7 @@ import { isOutdated } from "../versions/kept-versions.ts";
 import { portWaitMsMax } from "../versions/port-wait.ts";
 import { stopsFirst } from "../versions/replacements.ts";
 import { isProbed } from "../versions/trial.ts";
+import { isTiedToData } from "../../../model/storage/replica-data.ts";
 
 /** A node is flapping after this many cancelled replacements of a replica, each soon after the one before. */
 const flappingCount = 3;
@@ -30,8 +31,8 @@ export class ShortOutages {
     report?: InstanceReport,
   ): boolean {
     const { state, wallMs } = step;
-    if (isEverywhere(state.spec.place) || usesData(state.spec.template) || isSpent(state, replacement))
-      return false;
+    const hasData = usesData(state.spec.template) || isTiedToData(state);
+    if (isEverywhere(state.spec.place) || hasData || isSpent(state, replacement)) return false;
     if (report !== undefined && !(report.phase === "running" && report.ready)) return false;
     if (isRunning(replacement)) {
       // Without a probe, a replica counts as ready while its program is still starting.

@@ -3,7 +3,7 @@
  * record the choice. Any member can compute the ranking, so the next leader finds the copies of a lost one.
  */
 import { isStopped } from "../../../model/deployment/replica-count.ts";
-import { imagesOf, keepsData, requestOf } from "../../../model/deployment/template.ts";
+import { imagesOf, requestOf } from "../../../model/deployment/template.ts";
 import { isScheduledJob } from "../../../model/deployment/workload.ts";
 import { compareReliability } from "../../../model/fleet/outages.ts";
 import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
@@ -23,6 +23,7 @@ import { withFailoverVersion } from "../scheduling/filling.ts";
 import { heldInZones } from "../scheduling/misplaced.ts";
 import { followedNodes } from "../shared-volumes/volume-nodes.ts";
 import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
+import { isTiedToData } from "../../../model/storage/replica-data.ts";
 
 export interface StandbyNeed {
   /** The state with the version that a failover would start. */
@@ -46,7 +47,10 @@ export function standbyNeedOf(state: CohortState): StandbyNeed | undefined {
   const version = replicas[0] === undefined ? state : withFailoverVersion(state, replicas[0]);
   const { template, place, job } = version.spec;
   const followsVolume = heldVolumesOf(template).length > 0;
-  const isBound = keepsData(template) || isGuest(template) || snapshotMountsOf(template).length > 0;
+  const isBound =
+    isTiedToData({ ...state, spec: version.spec }) ||
+    isGuest(template) ||
+    snapshotMountsOf(template).length > 0;
   const runsOnce = template.oneOff !== undefined || (template.restart === "never" && job === undefined);
   const images = imagesOf(template).filter((image) => image !== ownImage);
   if (state.status !== "active" || images.length === 0 || isEverywhere(place) || runsOnce) return undefined;

@@ -219,8 +219,6 @@ export class World {
           const offer = quote(summaryOf(to), effect.request, true);
           return respond({ kind: "call-answer", callId: effect.callId, node: to.id, response: offer });
         }
-        case "ask-unnamed-data":
-          return respond({ kind: "unnamed-data-answer", promise: effect.promise, hasData: false });
         case "prepare": {
           const { replaces, templateHash } = effect;
           const response = { kind: "ready" } as const;

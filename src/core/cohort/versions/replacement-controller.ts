@@ -9,20 +9,22 @@ import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 import { waitsForCapacity } from "../../../model/deployment/update-policy.ts";
 import type { Disruptions } from "../scheduling/disruptions.ts";
+import { unmountedPaths } from "../../../model/storage/replica-data.ts";
 
 export class ReplacementController {
   /** The template hash for which no node had capacity for an extra replica. */
   #noCapacityHash: string | undefined;
 
   /** Returns whether an outdated replica may keep serving until its successor does. */
-  canBegin({ state }: LeaderStep, { templateHash }: PromiseRecord): boolean {
-    const old = state.templates.get(templateHash);
+  canBegin({ state }: LeaderStep, promise: PromiseRecord): boolean {
+    const old = state.templates.get(promise.templateHash);
     const order = state.spec.update?.order;
     return (
       state.spec.guarantee === undefined &&
       state.spec.ordinals === undefined &&
       this.#noCapacityHash !== state.templateHash &&
       old !== undefined &&
+      unmountedPaths(old, state.unnamedData ?? []).length === 0 &&
       canStartFirst(old, order) &&
       canStartFirst(state.spec.template, order)
     );

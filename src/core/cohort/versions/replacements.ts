@@ -12,6 +12,7 @@ import { closedAfter, isOwnSlot, isWantedSlot, type Slots } from "../slots.ts";
 import { isAvailable, isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import { isOutdated } from "./kept-versions.ts";
 import { forbidsMoves } from "../../../model/deployment/disruption.ts";
+import { tyingImagePathsOf } from "../../../model/storage/replica-data.ts";
 
 type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
 
@@ -97,8 +98,17 @@ export function stopsFirst({ templates, spec }: CohortState, { templateHash }: P
   );
 }
 
-function canLeave({ templates, spec }: CohortState, { templateHash }: PromiseRecord): boolean {
-  return canOverlap(templates.get(templateHash) ?? spec.template) && canOverlap(spec.template);
+function canLeave(state: CohortState, promise: PromiseRecord): boolean {
+  const old = state.templates.get(promise.templateHash) ?? state.spec.template;
+  return canOverlap(old) && canOverlap(state.spec.template) && !hasUnnamedData(state, promise);
+}
+
+/** Returns whether the replica or its successor has files in a `VOLUME` without a mount. */
+function hasUnnamedData(state: CohortState, { templateHash }: PromiseRecord): boolean {
+  const { spec, templates, unnamedData = [] } = state;
+  return [templates.get(templateHash) ?? spec.template, spec.template].some(
+    (template) => tyingImagePathsOf({ spec: { ...spec, template }, unnamedData }).length > 0,
+  );
 }
 
 /** Returns the slot for the next successor. */

@@ -41,7 +41,6 @@ import { heldFor, waitingUpdate } from "../../../core/cohort/versions/held-updat
 import {
   formatImages,
   imagesOf,
-  keepsData,
   portsOf,
   requestOf,
   versionContents,
@@ -58,6 +57,7 @@ import type { LeaderFacts } from "../../../core/cohort/machine.ts";
 import { pausesRun } from "../../../model/jobs/job.ts";
 import { activeTasks } from "../../../model/jobs/job-state.ts";
 import { isOutdated } from "../../../core/cohort/versions/kept-versions.ts";
+import { isTiedToData, unmountedPaths } from "../../../model/storage/replica-data.ts";
 
 /** This node's view of the fleet's membership, used to look up the names and statuses of nodes. */
 export interface FleetView {
@@ -172,9 +172,9 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
     const restart: Advice = { kind: "restart", deployment: deploymentName(state.spec) };
     const { next: message, helps } = isSpent(state, promise)
       ? advise`${cause}, and this run-once replica may have run there; use ${restart} to run it again`
-      : status === "dead" && staysThroughShutdown(meta ?? {}, state.deployment)
+      : status === "dead" && staysThroughShutdown(meta ?? {}, state.deployment) && !isTiedToData(state)
         ? advise`${cause}, and the replica waits for its unnamed volumes there; ${restart} discards them`
-        : durationMs > leaseMs && (template.copies !== undefined || !keepsData(template))
+        : durationMs > leaseMs && (template.copies !== undefined || !isTiedToData(state))
           ? advise`${cause}, and the replica is replaced once its lease of ${formatDuration(durationMs)} has expired`
           : advise`${cause}`;
     return { ...replicaView(state, { ...promise, stage: "broken" }, fleet), message, ...helpsField(helps) };
@@ -233,6 +233,7 @@ export function deploymentView(
 ): DeploymentView {
   const promises = [...state.promises.values()];
   const { obstacles, helps } = state.unplaced;
+  const unnamedData = unmountedPaths(state.spec.template, state.unnamedData ?? []);
   return {
     id: state.deployment,
     namespace: state.spec.namespace,
@@ -252,6 +253,7 @@ export function deploymentView(
     epoch: state.epoch,
     replicas: shownPromises(state).map((promise) => replicaView(state, promise, fleet)),
     ...dataNodesField(state, fleet),
+    ...(unnamedData.length > 0 && { unnamedData }),
     ...copiesField(state, freshness, {
       nameOf: (node) => nodeNameOf(fleet, node),
       isUp: (node) => mayRespond(fleet, node),
@@ -303,11 +305,9 @@ function scaleField(
   return { scale: { ...spec.scale, ...(isOverloaded === true ? { isOverloaded } : {}), ...load } };
 }
 
-function dataNodesField(
-  { homes: dataNodes, spec }: CohortState,
-  fleet: FleetView,
-): Pick<DeploymentView, "homes"> {
-  if (dataNodes.size === 0 || !keepsData(spec.template)) return {};
+function dataNodesField(state: CohortState, fleet: FleetView): Pick<DeploymentView, "homes"> {
+  const { homes: dataNodes } = state;
+  if (dataNodes.size === 0 || !isTiedToData(state)) return {};
   const all = [...dataNodes].map(([replica, node]) => ({ replica, node, nodeName: nodeNameOf(fleet, node) }));
   return { homes: all.toSorted((a, b) => a.replica - b.replica) };
 }
