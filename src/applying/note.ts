@@ -43,6 +43,8 @@ export type Note =
   | { readonly kind: "private-locks"; readonly target: string }
   /** The update stops the only replica before its successor starts. */
   | { readonly kind: "stops-first"; readonly reason: string }
+  /** The change ties a service to the machine with its data. */
+  | { readonly kind: "tied-down"; readonly reason: string }
   /** A shared volume with data gains or loses its second copy. */
   | { readonly kind: "volume-replicated" | "volume-made-plain" }
   /** A network volume replaces a local volume, or the reverse. */

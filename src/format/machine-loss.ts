@@ -191,6 +191,8 @@ function reasonOf({ cause, objects, detail, ...risk }: Risk): string {
   return {
     "one-machine": "the fleet has one machine",
     "plain-volume": `${volumesHave} one copy`,
+    "host-data": `only that machine has the files in ${list}`,
+    "image-data": `only that machine has the files in the image's VOLUME ${list}`,
     "one-copy": `${volumesHave} no second current copy`,
     secondary: `${list} has the second copy, but ${isUncertain ? "may be unable to" : "cannot"} take over`,
     "volumes-apart": `${volumesHave} their copies on different machines`,
@@ -223,6 +225,10 @@ function nextOf({ cause, objects, edits, needs }: Risk, sourceOf: SourceOf): str
         return `keep the data on a network volume, or see ${manualCommand("guides/replicated-volumes")}`;
       return needs === undefined ? edit : `add a third machine, and ${edit}`;
     }
+    case "host-data":
+      return `mount a volume with two copies instead, or see ${manualCommand("reference/project-folders")}`;
+    case "image-data":
+      return `mount a volume with two copies there, or see ${manualCommand("reference/volumes")}`;
     case "one-copy":
       return needs && "add a machine with enough disk space, or free that space";
     case "quorum":

@@ -43,6 +43,7 @@ import { refuseChangedOwners } from "./volume-owners.ts";
 import { ignoreNotFound, ignoreRefusal } from "../../model/problems/problem.ts";
 import { currentRemarks } from "./notes/remarks.ts";
 import { sleepNotes } from "./notes/sleep.ts";
+import { tiedDownNotes } from "./notes/tied-down.ts";
 
 export interface Survey {
   /** The specs, adapted to the current state of the fleet. */
@@ -134,6 +135,7 @@ export async function survey(
     ...sleepNotes(spec, before(spec)),
     ...networkVolumeNotes(spec, before(spec)),
     ...replacedMountNotes(spec, before(spec)),
+    ...tiedDownNotes(declared, spec, before(spec)),
     ...fileLockNotes(spec, before(spec)),
     ...conversionNotes(spec, there),
     ...copiesNotes(spec, before(spec), nodes),

@@ -10,6 +10,7 @@ import { formatSubject, wordedFor, formatReplicaName } from "../../format/volume
 import { isHolder, usesHolder } from "../../model/storage/held-volumes.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { stopRefusal } from "../../model/deployment/disruption.ts";
+import { immovablePathsOf } from "../../model/storage/replica-data.ts";
 
 export interface Held {
   /** The replica, such as `shop/web/2`. */
@@ -150,12 +151,16 @@ function heldCopy(
   };
 }
 
-function reasonToStay({ spec }: DeploymentView): Omit<Held, "replica"> | undefined {
+function reasonToStay(view: DeploymentView): Omit<Held, "replica"> | undefined {
+  const { spec } = view;
   const { template } = spec;
   if (template.csi !== undefined) return { reason: "is the node's CSI driver" };
   if (toleratesCordon(spec.place)) return { reason: "runs on every node, also on drained ones" };
   // A replica of a deployment that runs on every node belongs to this node, and simply stops.
-  if (isEverywhere(spec.place) || canOverlap(template)) return undefined;
+  if (isEverywhere(spec.place)) return undefined;
+  const paths = immovablePathsOf(view);
+  if (paths.length > 0) return { reason: `has its data there, in ${paths.join(", ")}` };
+  if (canOverlap(template)) return undefined;
   if (template.restart === "never") return { reason: "runs once" };
   return keepsData(template)
     ? { reason: "has its data there", hasData: true }

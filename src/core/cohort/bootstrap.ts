@@ -24,6 +24,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import type { StoreState } from "./store/state.ts";
 import { withoutDocument } from "../../model/deployment/template-document.ts";
+import { closedForData, hasFreeSlots } from "./slots.ts";
 
 export interface BootstrapParams {
   readonly group: GroupId;
@@ -103,7 +104,7 @@ export function firstAwards(state: CohortState): ReadonlyMap<NodeId, readonly Pr
 }
 
 function declaredState(params: BootstrapParams): CohortState {
-  const { spec, templateHash, voters, lead, pins = [] } = params;
+  const { spec, templateHash, voters, lead, pins = [], homes = new Map<number, NodeId>() } = params;
   const awaits = params.hasBegun === true ? {} : (spec.after ?? {});
   assert(voters.length > 0, "a new cohort has at least one voter");
   const dependencies = spec.after && formatDependencies(spec.after);
@@ -151,9 +152,9 @@ function declaredState(params: BootstrapParams): CohortState {
     awaits,
     awaitedVersions: versionsOfDependencies(params.afterVersions, awaits),
     heldUpdate: undefined,
-    homes: params.homes ?? new Map(),
+    homes,
     copies: new Map(),
-    closed: new Set(),
+    closed: hasFreeSlots(spec) ? closedForData({ spec, homes }) : new Set(),
     replacements: new Map(),
     rollout: undefined,
     relations: undefined,

@@ -5,6 +5,8 @@
  */
 import type { CohortState } from "./state.ts";
 import { activeTasks } from "../../model/jobs/job-state.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { isEverywhere } from "../../model/scheduling/constraints.ts";
 
 export type Slots = Pick<CohortState, "closed" | "replacements"> &
   Partial<Pick<CohortState, "job">> & {
@@ -35,7 +37,7 @@ export function wantedSlots(slots: Slots): readonly number[] {
     : [...own, ...slots.replacements.values()].toSorted((a, b) => a - b);
 }
 
-function ownSlots({ spec, closed }: Slots): readonly number[] {
+export function ownSlots({ spec, closed }: Slots): readonly number[] {
   const slots: number[] = [];
   for (let slot = 0; slots.length < spec.replicas; slot++) if (!closed.has(slot)) slots.push(slot);
   return slots;
@@ -62,6 +64,21 @@ export function closedFor(
 /** Returns the closed slots after `successor` has replaced `slot`. */
 export function closedAfter(before: Slots, slot: number, successor: number): ReadonlySet<number> {
   return closedExcept([...ownSlots(before).filter((other) => other !== slot), successor]);
+}
+
+/** Returns the closed slots if the `open` slots stay, and further replicas first get the slots that have data. */
+export function closedForData(
+  { spec, homes }: Pick<CohortState, "spec" | "homes">,
+  open: readonly number[] = [],
+): ReadonlySet<number> {
+  const slots = new Set([...open, ...[...homes.keys()].toSorted((a, b) => a - b)]);
+  for (let slot = 0; slots.size < spec.replicas; slot++) slots.add(slot);
+  return closedExcept([...slots].slice(0, spec.replicas));
+}
+
+/** Returns whether the deployment's data may be in any slots, because its replicas do not count from 0. */
+export function hasFreeSlots({ job, ordinals, place, template }: DeploymentSpec): boolean {
+  return (job ?? ordinals ?? template.subdomain ?? template.oneOff) === undefined && !isEverywhere(place);
 }
 
 /** Returns the closed slots if exactly the `kept` slots are desired. */

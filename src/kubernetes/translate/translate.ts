@@ -2,7 +2,7 @@
  * The pure function from a namespace's objects to deployment specs. Services, Ingresses, policies and
  * autoscalers become fields of the workloads that they select.
  */
-import { canStartFirst } from "../../model/deployment/template.ts";
+import { writesToHost, canStartFirst } from "../../model/deployment/template.ts";
 import { specProblem } from "../../model/permissions/confinement.ts";
 import { checkAccount } from "./pod/service-account.ts";
 import { formatKey, idOf, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
@@ -216,6 +216,7 @@ function translateWorkload(
     wantsOverlap &&
     !workload.isJob &&
     spec.update?.order === undefined &&
+    !writesToHost(spec.template) &&
     canStartFirst(spec.template, "start-first");
   return {
     key: root.object,

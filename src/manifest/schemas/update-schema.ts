@@ -155,7 +155,7 @@ export function orderConflict(
   if (update?.order === "start-first" && template.subdomain !== undefined)
     return "cannot be start-first: with subdomain, the new replica takes the old one's number and name";
   return update?.order === "start-first" && !canStartFirst(template, update.order)
-    ? "cannot be start-first: the old and new replica cannot overlap if they have their own volume, write to a host directory, need exclusive use of a device or host port, or run only once"
+    ? "cannot be start-first: the old and new replica cannot overlap if they have their own volume, need exclusive use of a device or host port, or run only once"
     : undefined;
 }
 

@@ -10,11 +10,13 @@ import { copiesEdits } from "./edits.ts";
 import { candidatesOf, distinct, machinesForQuorum, runningOn } from "./machines.ts";
 import type { FleetFacts, Risk, Subject } from "./risk.ts";
 import { deploymentsOf, keptVolumesOf, storedSharedVolumesOf } from "../storage/volumes.ts";
+import { sharesBinds, tyingBindsOf, tyingImagePathsOf } from "../storage/replica-data.ts";
 
 export function dataRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
   const owners = ownersOf(subject, fleet);
   return [
     ...plainVolumeRisks(subject, fleet),
+    ...otherDataRisks(subject),
     ...[subject, ...owners].flatMap((one) => [
       ...copiesRisks(one, subject, fleet),
       ...quorumRisks(one, fleet),
@@ -46,6 +48,18 @@ function plainVolumeRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] 
   return [
     { cause: "plain-volume", nodes, objects, ...(isPartial && { isPartial }), ...copiesEdits(specs, fleet) },
   ];
+}
+
+function otherDataRisks(subject: Subject): readonly Risk[] {
+  const { spec, view } = subject;
+  const nodes = distinct(dataNodesOf(subject));
+  const isPartial = spec.replicas > 1 && (nodes.length === 0 ? !sharesBinds(spec) : nodes.length > 1);
+  const common = { nodes, edits: [], ...(isPartial && { isPartial }) };
+  const risks: readonly Risk[] = [
+    { ...common, cause: "host-data", objects: distinct(tyingBindsOf(spec).map(({ source }) => source)) },
+    { ...common, cause: "image-data", objects: tyingImagePathsOf({ spec, unnamedData: view?.unnamedData }) },
+  ];
+  return risks.filter(({ objects }) => objects.length > 0);
 }
 
 function dataNodesOf({ view }: Subject): readonly string[] {

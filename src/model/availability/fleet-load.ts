@@ -13,6 +13,7 @@ import type { NodeView, ReplicaView } from "../views.ts";
 import { ownersOf } from "./data-risks.ts";
 import { suitableNodes } from "./machines.ts";
 import type { FleetFacts, Subject } from "./risk.ts";
+import { hasLocalData } from "../storage/replica-data.ts";
 
 export interface Machine extends Omit<NodePlacement, "node" | "nextRuns" | "pending"> {
   readonly node: NodeView;
@@ -155,7 +156,7 @@ function plannedReplicas(
     return suitableNodes(spec, fleet).map((node) => ({ needs, nodeName: node.name }));
   }
   const [owner] = ownersOf(subject, fleet);
-  const homes = usesData(spec.template) ? ((owner?.view ?? view)?.homes ?? []) : [];
+  const homes = usesData(spec.template) || hasLocalData(spec) ? ((owner?.view ?? view)?.homes ?? []) : [];
   return Array.from({ length: plannedCount(subject) }, (_, replica) => ({
     needs: needsOfSpec(spec, replica),
     nodeName: homes.find((home) => owner !== undefined || home.replica === replica)?.nodeName,

@@ -9,6 +9,7 @@ import { editOf } from "./edits.ts";
 import { candidatesOf, distinct, hasDevices, neededDevices, runningOn, suitableNodes } from "./machines.ts";
 import type { FleetFacts, Risk, Subject } from "./risk.ts";
 import { isCdiName } from "../container/cdi.ts";
+import { hasLocalData, tyingBindsOf } from "../storage/replica-data.ts";
 
 /** Every machine is assumed to have these paths. Nodes do not report which other paths they have. */
 const commonPaths = [
@@ -37,7 +38,7 @@ function schedulingRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
   const running = view !== undefined && rulesOf(view.spec) === rulesOf(spec) ? runningOn(subject) : [];
   if (running.length > 1) return [];
   // A cordon keeps no replica away from its data.
-  const hasData = usesData(spec.template) && view !== undefined;
+  const hasData = (usesData(spec.template) || hasLocalData(spec)) && view !== undefined;
   const candidates = hasData ? suitableNodes(spec, fleet) : candidatesOf(spec, fleet);
   const nodes = distinct([...running, ...candidates.slice(0, 2).map(({ name }) => name)]);
   if (nodes.length > 1) return [];
@@ -67,7 +68,8 @@ function hostRisks(subject: Subject): readonly Risk[] {
   const isSpecific = (path: string): boolean =>
     path !== "/" && path !== "/dev" && !commonPaths.some((common) => isWithin(path, common));
   const isDevice = (path: string): boolean => isWithin(path, "/dev");
-  const bound = boundPathsOf(spec.template).filter(isSpecific);
+  const tying = tyingBindsOf(spec).map(({ source }) => source);
+  const bound = boundPathsOf(spec.template).filter((path) => isSpecific(path) && !tying.includes(path));
   const { initContainers, containers } = spec.template;
   const devices = [...initContainers, ...containers]
     .flatMap((container) => container.devices ?? [])

@@ -25,6 +25,8 @@ export interface FleetFacts {
 export type RiskCause =
   | "one-machine"
   | "plain-volume"
+  | "host-data"
+  | "image-data"
   | "one-copy"
   | "secondary"
   | "volumes-apart"

@@ -372,16 +372,16 @@ export function versionContents(template: ReplicaTemplate): string {
  * resource.
  */
 export function canOverlap(template: ReplicaTemplate): boolean {
-  return !isSolitary(template) && !usesData(template);
+  return !isSolitary(template) && !usesData(template) && !writesToHost(template);
 }
 
 /**
  * Returns whether an update may start the new replica before stopping the old one. With an explicit
- * `start-first`, the user vouches that two processes may use the shared volumes concurrently. A direct port
+ * `start-first`, the user vouches that two processes may use the shared volumes and host paths concurrently. A direct port
  * always prevents starting first, because the port would have to move to another node.
  */
 export function canStartFirst(template: ReplicaTemplate, order: string | undefined): boolean {
-  const isBlockedByData = order === "start-first" ? keepsOwnData(template) : usesData(template);
+  const isBlockedByData = order === "start-first" ? keepsOwnData(template) : usesData(template) || writesToHost(template);
   return (
     order !== "stop-first" &&
     !isBlockedByData &&
@@ -408,13 +408,15 @@ export function stopsBeforeMoving(template: ReplicaTemplate, order: string | und
   );
 }
 
+export function writesToHost({ initContainers, containers }: ReplicaTemplate): boolean {
+  const mounts = [...initContainers, ...containers].flatMap((container) => container.mounts);
+  return mounts.some((mount) => mount.kind === "bind" && !mount.readOnly);
+}
+
 /** Returns whether the replica must not overlap with another instance, regardless of its volumes. */
 function isSolitary(template: ReplicaTemplate): boolean {
   const containers = [...template.initContainers, ...template.containers];
-  const isAlone = containers.some(
-    ({ devices, mounts }) =>
-      devices?.every(isCdiName) === false || mounts.some((mount) => mount.kind === "bind" && !mount.readOnly),
-  );
+  const isAlone = containers.some(({ devices }) => devices?.every(isCdiName) === false);
   if (template.csi !== undefined) return true;
   // With host networking, two instances would bind the same ports, including undeclared ones. Clients reach a
   // replica with a floating IP on any machine, so its successor can start on another one.

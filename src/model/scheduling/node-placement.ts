@@ -1,11 +1,12 @@
 /** The state that decides which replicas a node admits. Nodes report it on request, to predict a failover. */
-import type { DeploymentSpec, Resources } from "../deployment/spec.ts";
-import { keepsData, needsOf, usesData } from "../deployment/template.ts";
+import type { Resources } from "../deployment/spec.ts";
+import { needsOf, usesData } from "../deployment/template.ts";
 import type { NodePolicy } from "../fleet/node-policy.ts";
 import type { DeploymentName, NodeId } from "../ids.ts";
 import { placeOf, type HostPort } from "../network/host-port.ts";
 import { isEverywhere } from "./constraints.ts";
 import type { PlacementRequest } from "./offers.ts";
+import { hasLocalData, type DataFields } from "../storage/replica-data.ts";
 
 /** Where a replica starts after the loss of its node: on any node that fits, on its volume's secondary, or nowhere. */
 export const failoverTargets = ["any", "secondary", "none"] as const;
@@ -55,13 +56,14 @@ export interface PlacementView {
 
 /** Returns the part of a replica's needs that follows from its template and its placement rules. */
 export function templateNeeds(
-  { template, place }: Pick<DeploymentSpec, "template" | "place">,
+  spec: DataFields,
   isJob: boolean,
 ): Omit<ReplicaNeeds, "deployment" | "replica" | "isBound"> {
+  const { template, place } = spec;
   const { ports, holdsPorts, ...needs } = needsOf(template);
   const isReplaced =
     !isEverywhere(place) &&
-    (template.copies !== undefined || !keepsData(template)) &&
+    (template.copies !== undefined || !hasLocalData(spec)) &&
     (template.restart !== "never" || isJob);
   return {
     ...needs,

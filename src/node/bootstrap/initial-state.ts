@@ -23,7 +23,7 @@ import { type DeploymentSpec, replicasMax } from "../../model/deployment/spec.ts
 import { keepsData, keepsOwnData, sharedVolumesOf } from "../../model/deployment/template.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
-import { placementRequestFor, type OfferResults } from "./request-offers.ts";
+import { placementRequestFor, type OfferRequestPorts, type OfferResults } from "./request-offers.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isScheduledJob } from "../../model/deployment/workload.ts";
@@ -33,9 +33,12 @@ import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { chainHead, chainStart, withChain } from "../../core/cohort/log/history-chain.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
 import { snapshotDataOf } from "../cohorts/raft/log-encoding.ts";
+import { hasLocalData, sharesBinds } from "../../model/storage/replica-data.ts";
+import { hasFreeSlots } from "../../core/cohort/slots.ts";
 
 export interface InitialPlacementPorts {
   readonly policy: PlacementPolicy;
+  readonly peers: OfferRequestPorts["peers"];
   readonly dataPlaces: Pick<DataLocations, "of">;
   readonly volumeLocations: Pick<VolumeLocations, "of">;
 }
@@ -94,7 +97,7 @@ const initialPlacementsMax = 16;
 const noDataNodes: DataNodes = new Map();
 
 export async function initialPlacement(
-  { policy, dataPlaces, volumeLocations }: InitialPlacementPorts,
+  { policy, peers, dataPlaces, volumeLocations }: InitialPlacementPorts,
   { deployment, spec, mayWait, hasBegun }: Omit<InitialSpec, "templateHash" | "requestId">,
   { offers, refusals, awaited }: OfferResults,
 ): Promise<InitialPlacement> {
@@ -103,10 +106,15 @@ export async function initialPlacement(
   const volumes = held === undefined ? sharedVolumesOf(spec) : [`${spec.namespace}/${held}`];
   const found = await Promise.all(volumes.map((volume) => volumeLocations.of(volume)));
   const shared = found.filter((dataNode) => dataNode !== undefined);
-  const { homes: own, hadCopies = false } = keepsData(template)
+  const hasData = template.oneOff === undefined ? hasLocalData(spec) : keepsData(template);
+  const { homes: own, hadCopies = false } = hasData
     ? await ownDataNodes(dataPlaces, deployment, spec)
     : { homes: noDataNodes };
-  const node = shared.find(({ isMade }) => isMade)?.node;
+  // A host path means the folder of the machine on which the user applies it. All services then get the same folder.
+  const isLocal = shared.length + own.size === 0 && hasData && sharesBinds(spec);
+  const node = isLocal
+    ? offers.find((offer) => offer.node === peers.self)?.node
+    : shared.find(({ isMade }) => isMade)?.node;
   const dataNodes =
     node === undefined || (own.size > 0 && keepsOwnData(template))
       ? own
@@ -122,7 +130,7 @@ export async function initialPlacement(
     // wait for that node. Only the leader also knows where a holder's users fit.
     places:
       replicas <= initialPlacementsMax && dataNodes.size === 0 && !isWaiting && spec.holder === undefined
-        ? places.slice(0, replicas)
+        ? places.slice(0, sharesBinds(spec) ? Math.min(1, replicas) : replicas)
         : [],
     homes: dataNodes,
     hadCopies,
@@ -143,8 +151,9 @@ export async function initialPlacement(
 async function ownDataNodes(
   dataPlaces: Pick<DataLocations, "of">,
   deployment: DeploymentId,
-  { namespace, template, replicas }: DeploymentSpec,
+  spec: DeploymentSpec,
 ): Promise<{ readonly homes: DataNodes; readonly hadCopies?: boolean }> {
+  const { namespace, template, replicas } = spec;
   const { from, replica = 0 } = template.oneOff ?? {};
   if (from === undefined) {
     const locations = await dataPlaces.of(deployment);
@@ -152,7 +161,10 @@ async function ownDataNodes(
     // Replicated volumes of higher slots count too, so that a later start or scale-up finds them. So do the
     // entries from a fleet's backup, which have the time 0. A deployment that is declared stopped keeps slot 0.
     const keepsAll = template.copies !== undefined || hadCopies || locations.some(({ atMs }) => atMs === 0);
-    const slots = keepsAll ? replicasMax : Math.max(1, replicas);
+    // A start-first update may have left the replicas in higher slots before they got their data.
+    const used = [...new Set(locations.flatMap((one) => one.replica ?? []))].toSorted((a, b) => a - b);
+    const last = hasFreeSlots(spec) ? (used.slice(0, Math.max(1, replicas)).at(-1) ?? 0) : 0;
+    const slots = keepsAll ? replicasMax : Math.max(last + 1, replicas);
     return { homes: dataNodesAmong(locations, slots), hadCopies };
   }
   const node = await sourceDataNode(dataPlaces, { namespace, from, replica });

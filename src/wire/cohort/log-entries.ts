@@ -65,6 +65,7 @@ const request = {
   keepsAdvice: v.exactOptional(v.literal(true)),
   checksEnds: v.exactOptional(v.literal(true)),
   skipsUsedNumbers: v.exactOptional(v.literal(true)),
+  opensData: v.exactOptional(v.literal(true)),
 };
 
 const unplaced = {

@@ -3,6 +3,7 @@ import type { WriteResponse } from "../../../api/writes.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { stopsFirstWarning, updateStopsFirst } from "../../../model/deployment/stop-first.ts";
 import type { Declared } from "../../declared.ts";
+import { tyingBindsOf } from "../../../model/storage/replica-data.ts";
 
 export function downtimeWarning(declared: Declared, spec: DeploymentSpec, before: DeploymentSpec): string {
   const startingFirst = { ...spec, update: { ...spec.update, order: "start-first" } } as const;
@@ -27,7 +28,7 @@ function editOf({ composed, services, resolved }: Declared, spec: DeploymentSpec
   const name = deploymentName(spec);
   if ((services ?? composed?.specs.map(deploymentName))?.includes(name) === true)
     return composed?.downtimeAdvice.get(name);
-  return spec.update?.order !== undefined || resolved?.workloads.has(name) === true
+  return spec.update?.order !== undefined || resolved?.workloads.has(name) === true || tyingBindsOf(spec).length > 0
     ? undefined
     : "set update.order to start-first, provided that two replicas may use the volumes at the same time (uploads, but never a database)";
 }

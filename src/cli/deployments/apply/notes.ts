@@ -32,6 +32,7 @@ export function formatNote(key: Key, note: Note): string {
     case "auth-removed":
     case "held-by-editor":
     case "stops-first":
+    case "tied-down":
       return note.reason;
     case "copies-added":
       return `adding copies stops each replica once, while its data is copied into a volume of ${formatBytes(note.storageBytes)}; that space is reserved on two machines, and storage must leave room beyond the present data`;

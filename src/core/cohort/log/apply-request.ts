@@ -58,6 +58,7 @@ import { runningVersionFor } from "../shared-volumes/former-versions.ts";
 import { applyRestoreData } from "../storage/restore-data.ts";
 import { applyReplaceReplica } from "./release.ts";
 import { applyReserveStop } from "../scheduling/disruptions.ts";
+import { closedForData, hasFreeSlots, ownSlots } from "../slots.ts";
 
 /** Applies the change idempotently: a request ID that already has a response is skipped. */
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
@@ -68,6 +69,8 @@ export function applyRequest(draft: Draft, change: UserChange & RequestStamp): v
   draft.requests.set(requestId, response);
   if (keepsAdvice !== true) dropSuggestions(draft, requestId, response);
   if (!response.ok) return;
+  if (change.opensData === true && draft.spec.replicas > draft.base.spec.replicas && hasFreeSlots(draft.spec))
+    draft.closed = closedForData(draft, ownSlots(draft.base));
   if (change.kind === "declare" && change.endsFailure === true) endFailure(draft);
   // Clear the scheduling failures, so that a client that waits for this request does not abort because of a
   // failure from before the request.

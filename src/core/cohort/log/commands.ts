@@ -310,6 +310,8 @@ export interface RequestStamp {
    * or secret rotation would produce the same hash and replace nothing.
    */
   readonly skipsUsedNumbers?: true;
+  /** Added by the leader: additional replicas first get the slots that have data. */
+  readonly opensData?: true;
 }
 
 /** A change that the leader proposes without a user request. */

@@ -8,6 +8,7 @@
  * | `keepsAdvice`      | all requests       | drops the suggested commands from the response and the history          |
  * | `checksEnds`       | all requests       | counts an unknown exit code as 0                                        |
  * | `skipsUsedNumbers` | all requests       | may compute a template hash that another lineage has already used       |
+ * | `opensData`        | all requests       | scales up into the lowest slots, even if only higher ones have data     |
  * | `keepsRunning`     | `scale`, `declare` | removes the highest slots, even if only their replicas run              |
  * | `keepsVersion`     | `declare`          | starts no version history                                               |
  * | `endsFailure`      | `declare`          | leaves the last automatic rollback reported                             |
@@ -36,6 +37,8 @@ import type { LocksChange } from "../locks/apply-locks.ts";
 import { withoutRotation } from "../lineages/rotated-configs.ts";
 import { hasUnknownEnd, type CohortState } from "../state.ts";
 import { declaredHash } from "../versions/running-version.ts";
+import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
+import { isWantedSlot } from "../slots.ts";
 
 /** Kinds of change that may put the next `specVersion` into a template hash. */
 const hashingKinds: ReadonlySet<UserChange["kind"]> = new Set(["configs", "declare", "restart", "undo"]);
@@ -75,6 +78,12 @@ export function asLogged(
     ...(state?.rollout?.failure === undefined ? {} : { endsFailure: true }),
     keepsVersion: true,
   };
+}
+
+/** Returns the flag of a request, which only a deployment with data in an unused slot needs. */
+export function dataFlags(state: CohortState | undefined, fleet: KnownFleet): { readonly opensData?: true } {
+  const hasUnusedData = state?.homes.keys().some((slot) => !isWantedSlot(state, slot)) === true;
+  return hasUnusedData && outdatedNodeNames(fleet, 7).length === 0 ? { opensData: true } : {};
 }
 
 /** Returns the flag of a rollback that must check whether `start-first` suits the restored template. */

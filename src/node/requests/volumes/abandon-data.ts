@@ -13,7 +13,7 @@ import { shortId, type NodeId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { keepsData, sharedVolumesOf } from "../../../model/deployment/template.ts";
+import { sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -31,6 +31,7 @@ import { unknownReachProblem, viewProblem } from "../../../model/permissions/con
 import { formatPlainLoss } from "../../../format/volume-loss.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { replicaOf } from "../../../model/storage/volume-users.ts";
+import { hasLocalData } from "../../../model/storage/replica-data.ts";
 
 export interface DataAbandonmentPorts extends LostCopiesPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -122,7 +123,7 @@ export class DataAbandonment {
         ...advise`${{ kind: "inspect", deployment: deploymentName(key) }} shows its copies`,
       });
     }
-    const lost = await lostData(this.#ports, key, node, spec);
+    const lost = await lostData(this.#ports, key, node, spec, record && (await this.#ports.viewOf(record)));
     if (!lost.ok) return lost;
     if (options.isDryRun === true) return ok({ notes: await this.#previewPlain(record, lost.value) });
     const change = { kind: "forget-data", node: lost.value.node } as const;
@@ -227,7 +228,8 @@ export class DataAbandonment {
         if (done.ok) notes.push(...done.value.map((note) => `${deploymentName(record)}: ${note}`));
         return done.ok ? [] : [deploymentName(record)];
       }
-      if (spec !== undefined && !keepsData(spec.template)) return [];
+      const hasNoData = spec !== undefined && !hasLocalData(spec);
+      if (hasNoData && (await this.#ports.viewOf(record))?.homes === undefined) return [];
       const outcome = await this.#ports.change(record, partOf(options, record), {
         kind: "forget-data",
         node,

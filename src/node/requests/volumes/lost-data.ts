@@ -26,6 +26,8 @@ import type { Peers } from "../../peers/peers.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { membersNamed } from "../../fleet/node-settings/run-on-node.ts";
 import type { SharedVolume } from "../../../model/scheduling/offers.ts";
+import { immovablePathsOf } from "../../../model/storage/replica-data.ts";
+import type { DeploymentView } from "../../../model/views.ts";
 
 export type NamedVolume = Pick<VolumeView, "namespace" | "name" | "volume">;
 
@@ -53,6 +55,7 @@ export async function lostData(
   key: DeploymentKey,
   node: string,
   spec: DeploymentSpec | undefined,
+  view: DeploymentView | undefined,
 ): Promise<Outcome<LostData, Problem>> {
   const deployment = deploymentIdOf(key.namespace, key.name);
   const volumes = spec === undefined ? [] : sharedVolumesOf(spec);
@@ -61,14 +64,16 @@ export async function lostData(
   const { rows, coverage } = await membersNamed(discovery, node);
   const message = `cannot determine whether ${node} is up, because a part of the fleet did not respond`;
   if (rows.length === 0 && coverage < 1) return refused({ code: "unreachable", message, next: "try again" });
+  // Files outside volumes may have no entry in the directory.
+  const homes = view !== undefined && immovablePathsOf(view).length > 0 ? (view.homes ?? []) : [];
+  const all = [...locations, ...sharedLocations, ...homes];
   // A replacement machine may have the name of the lost one.
-  const hasData = ({ id }: { readonly id: NodeId }): boolean =>
-    [...locations, ...sharedLocations].some((place) => place?.node === id);
+  const hasData = ({ id }: { readonly id: NodeId }): boolean => all.some((place) => place?.node === id);
   const matches = rows.filter(
     ({ id, name }) => isSameName(name, node) || (node.length >= 8 && (discovery.isPartial || id === node)),
   );
   const known = matches.find(hasData) ?? matches[0];
-  const named = [...locations, ...sharedLocations].find(
+  const named = all.find(
     (place) => node.length >= 8 && place?.node.startsWith(node) === true,
   );
   const id = known?.id ?? named?.node;
@@ -80,7 +85,8 @@ export async function lostData(
   // notified of their removal.
   const isRemoved =
     spec !== undefined && held !== undefined && keepsData(spec.template) && !hasDataAmong(spec, held);
-  if (id === undefined || (places.length === 0 && volumes.length === 0 && !isRemoved))
+  const isHome = homes.some((home) => home.node === id);
+  if (id === undefined || (places.length === 0 && volumes.length === 0 && !isRemoved && !isHome))
     return refused({
       code: "not-found",
       message: `${deploymentName(key)} has no known data on ${node}`,
@@ -88,7 +94,15 @@ export async function lostData(
     });
   // Another deployment may have abandoned the shared volume, which was then created elsewhere.
   const isMoved = sharedLocations.some((location) => location !== undefined && location.node !== id);
-  if (isUp && !isMoved && !isRemoved)
+  // No command removes the files of a bind mount, so the user may abandon them on a machine that is up.
+  const isOutsideVolumes = isHome && spec !== undefined && !keepsData(spec.template);
+  if (isUp && isOutsideVolumes && view?.replicas.some((one) => one.node === id) === true)
+    return refused({
+      code: "conflict",
+      message: `cannot abandon the data of ${deploymentName(key)}: a replica is using it on ${known.name}`,
+      ...advise`first run ${{ kind: "stop", deployment: deploymentName(key) }} --wait`,
+    });
+  if (isUp && !isMoved && !isRemoved && !isOutsideVolumes)
     return refused({
       code: "conflict",
       message: `cannot abandon the data of ${deploymentName(key)}: node ${known.name} is up and still has the data`,

@@ -18,6 +18,7 @@ import { namedVolumesIn } from "../../volumes/volume-rules.ts";
 import { readyWithinMsOf } from "../health.ts";
 import type { ServiceContext } from "../service-context.ts";
 import { isAwaitedToEnd } from "./awaited-job.ts";
+import { dataBindsOf } from "../../../../model/storage/replica-data.ts";
 
 /** The `x-muster-multi-writer: true` of each volume that has it, by the volume's name in the file. */
 type MultiWriterFlags = ReadonlyMap<string, Tree>;
@@ -78,16 +79,18 @@ function withOrder(
   { report, downtimeAdvice }: ServiceContext,
 ): DeploymentSpec {
   const order = orderOf(service);
-  // A project folder's volume takes its flag from the top-level volume of its name.
+  // A project folder or a host path takes its flag from the top-level volume of its name.
+  const flagKeyOf = (name: string): string => [...flags.keys()].find((key) => volumeNameOf(key) === name) ?? name;
   const folders = allVolumeMountsOf(spec.template)
     .filter(({ bare }) => bare)
-    .map(({ volume }) => [...flags.keys()].find((key) => volumeNameOf(key) === volume) ?? volume);
-  const volumes = [...new Set([...namedVolumesIn(service), ...folders])];
+    .map(({ volume }) => flagKeyOf(volume));
+  const binds = bindNamesOf(spec, service).map(flagKeyOf);
+  const volumes = [...new Set([...namedVolumesIn(service), ...folders, ...binds])];
   const candidate = { ...spec, ...canonicalUpdate({ ...spec.update, order: "start-first" }) };
   const written = allVolumeMountsOf(spec.template).flatMap(({ readOnly, volume }) =>
     readOnly ? [] : volume,
   );
-  const writable = volumes.filter((volume) => written.includes(volumeNameOf(volume)));
+  const writable = volumes.filter((volume) => written.includes(volumeNameOf(volume)) || binds.includes(volume));
   const singleWriter = writable.filter((volume) => !flags.has(volume));
   // Several replicas write to their volumes at the same time anyway.
   const isShared = textOf(order) === "start-first" && spec.replicas > 1;
@@ -98,7 +101,7 @@ function withOrder(
     (isDatabase
       ? "cannot be start-first: two instances of a database must not run on the same files"
       : undefined);
-  const edit = isShared || singleWriter.length === 0 ? undefined : multiWriterAdvice(singleWriter);
+  const edit = isShared || singleWriter.length === 0 ? undefined : multiWriterAdvice(singleWriter, binds.length > 0);
   const request = order?.kind === "text" ? order : volumes.flatMap((volume) => flags.get(volume) ?? [])[0];
   const stopsFirst = textOf(order) === "stop-first";
   if (request !== undefined && !stopsFirst) {
@@ -115,6 +118,19 @@ function withOrder(
   return spec;
 }
 
-function multiWriterAdvice(volumes: readonly string[]): string {
-  return `add ${multiWriterKey}: true to ${volumes.join(" and ")} in the top-level volumes, provided that two replicas may write there at the same time (uploads, but never a database)`;
+/** Returns a volume name for each bind mount with data, from its source as the file has it. */
+function bindNamesOf({ template }: DeploymentSpec, service: MapTree): readonly string[] {
+  const list = memberOf(service, "volumes");
+  const sources = new Map(
+    (list?.kind === "list" ? list.items : []).map((item) => {
+      const long = [memberOf(item, "source"), memberOf(item, "target")].map(textOf);
+      const [source, target] = textOf(item)?.split(":") ?? long;
+      return [target?.replace(/\/+$/, ""), source];
+    }),
+  );
+  return dataBindsOf(template).map(({ source, target }) => volumeNameOf(sources.get(target) ?? source));
+}
+
+function multiWriterAdvice(volumes: readonly string[], hasBinds: boolean): string {
+  return `add ${multiWriterKey}: true to ${volumes.join(" and ")} in the top-level volumes, provided that ${hasBinds ? "all machines share the folder, and " : ""}two replicas may write there at the same time (uploads, but never a database)`;
 }
