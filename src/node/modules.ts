@@ -354,7 +354,10 @@ export class Modules {
   }
 
   #createTable(
-    dependencies: Pick<PromiseTableDriverPorts, "volumes" | "volumeLocations" | "cohortRecordOf">,
+    dependencies: Pick<
+      PromiseTableDriverPorts,
+      "volumes" | "volumeLocations" | "dataPlaces" | "cohortRecordOf"
+    >,
   ): PromiseTableDriver {
     const { availability, labelsAndTaints } = this.condition;
     const questions = {

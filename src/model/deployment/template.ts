@@ -381,7 +381,8 @@ export function canOverlap(template: ReplicaTemplate): boolean {
  * always prevents starting first, because the port would have to move to another node.
  */
 export function canStartFirst(template: ReplicaTemplate, order: string | undefined): boolean {
-  const isBlockedByData = order === "start-first" ? keepsOwnData(template) : usesData(template) || writesToHost(template);
+  const isBlockedByData =
+    order === "start-first" ? keepsOwnData(template) : usesData(template) || writesToHost(template);
   return (
     order !== "stop-first" &&
     !isBlockedByData &&

@@ -94,7 +94,9 @@ export function tyingImagePathsOf({ spec, unnamedData = [] }: DataHolder): reado
 
 /** Returns the host paths and `VOLUME` paths with data. Unlike volumes, they cannot move to another machine. */
 export function immovablePathsOf(holder: DataHolder): readonly string[] {
-  return [...new Set([...tyingBindsOf(holder.spec).map(({ source }) => source), ...tyingImagePathsOf(holder)])];
+  return [
+    ...new Set([...tyingBindsOf(holder.spec).map(({ source }) => source), ...tyingImagePathsOf(holder)]),
+  ];
 }
 
 /** Returns whether the spec gives its replicas data that is only on their machines. */

@@ -4,7 +4,7 @@
  */
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { moveSetOf } from "../../core/moving/move-set.ts";
-import { advise } from "../../model/problems/advice-text.ts";
+import { advise, manualCommand } from "../../model/problems/advice-text.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MoveSet, MoveSetVolume, MoveRequest } from "../../model/storage/volume-move.ts";
 import { isEverywhere } from "../../model/scheduling/constraints.ts";
@@ -24,6 +24,7 @@ import { usesCopies } from "../../model/storage/replication.ts";
 import { awaitsUpdate } from "../../model/problems/diagnosis.ts";
 import { volumeKey } from "../../core/moving/move-records.ts";
 import type { VolumeIdentities } from "../containers/volume-identities.ts";
+import { immovablePathsOf } from "../../model/storage/replica-data.ts";
 
 export interface PlanningPorts {
   readonly deployments: Pick<DeploymentsApi, "inspect"> & {
@@ -143,6 +144,13 @@ export function assertMovable(view: DeploymentView, { isConfined }: Confinement)
     });
   const denied = isConfined === true ? viewProblem(view) : undefined;
   if (denied !== undefined) throw new ProblemError(denied);
+  const paths = immovablePathsOf(view);
+  if (paths.length > 0)
+    throw new ProblemError({
+      code: "conflict",
+      message: `${deployment} has data in ${paths.join(", ")}, which is not in a mounted volume and cannot move`,
+      next: `see ${manualCommand("guides/volumes")} for the steps that turn those files into a volume`,
+    });
 }
 
 /**

@@ -21,12 +21,14 @@ import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Fabric } from "../../ports/fabric.ts";
 import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
+import type { DataLocations } from "../fleet/directory/data-locations.ts";
 
 export interface AwardPorts {
   readonly discovery: Pick<Discovery, "behind">;
   readonly clock: Clock;
   readonly fabric: Fabric;
   readonly volumeLocations: Pick<VolumeLocations, "claim">;
+  readonly dataPlaces: Pick<DataLocations, "registerNewest">;
 }
 
 export interface PromiseTableDriverPorts

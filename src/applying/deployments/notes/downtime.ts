@@ -28,7 +28,9 @@ function editOf({ composed, services, resolved }: Declared, spec: DeploymentSpec
   const name = deploymentName(spec);
   if ((services ?? composed?.specs.map(deploymentName))?.includes(name) === true)
     return composed?.downtimeAdvice.get(name);
-  return spec.update?.order !== undefined || resolved?.workloads.has(name) === true || tyingBindsOf(spec).length > 0
+  return spec.update?.order !== undefined ||
+    resolved?.workloads.has(name) === true ||
+    tyingBindsOf(spec).length > 0
     ? undefined
     : "set update.order to start-first, provided that two replicas may use the volumes at the same time (uploads, but never a database)";
 }

@@ -26,7 +26,7 @@ function responses(harness: Harness, response: PreparationResponse): readonly st
 }
 
 function writing(spec: DeploymentSpec): DeploymentSpec {
-  const mounts = [{ kind: "bind", source: "/srv", target: "/srv", readOnly: false }] as const;
+  const mounts = [{ kind: "bind", source: "/run/app.sock", target: "/app.sock", readOnly: false }] as const;
   const containers = spec.template.containers.map((container) => ({ ...container, mounts }));
   return { ...spec, template: { ...spec.template, containers } };
 }

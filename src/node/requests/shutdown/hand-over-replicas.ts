@@ -12,6 +12,7 @@ import { pause, type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
 import type { DeploymentRequests } from "../deployments/deployment-requests.ts";
+import { immovablePathsOf } from "../../../model/storage/replica-data.ts";
 
 export interface ReplicaHandoverPorts {
   readonly clock: Clock;
@@ -120,9 +121,11 @@ export class ReplicaHandover {
       );
   }
 
-  #leaves({ id, spec, status }: DeploymentView): boolean {
+  #leaves(view: DeploymentView): boolean {
+    const { id, spec, status } = view;
     return (
       status === "active" &&
+      immovablePathsOf(view).length === 0 &&
       leavesAtShutdown({ deployment: id, spec }, { shutdown: this.#shutdown }, this.#fleet)
     );
   }

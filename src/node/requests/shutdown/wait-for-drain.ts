@@ -21,7 +21,11 @@ export async function waitForDrain({
   readonly promiseTable: Pick<PromiseTableDriver, "entries">;
 }): Promise<void> {
   const serving = (): number =>
-    promiseTable.entries().filter(({ terms, report }) => report.ready && canOverlap(terms.template)).length;
+    promiseTable
+      .entries()
+      .filter(
+        ({ terms, report }) => report.ready && report.unnamedData === undefined && canOverlap(terms.template),
+      ).length;
   let left = serving();
   let until = clock.now() + progressTimeoutMs;
   while (left > 0 && clock.now() < until) {

@@ -73,9 +73,7 @@ export async function lostData(
     ({ id, name }) => isSameName(name, node) || (node.length >= 8 && (discovery.isPartial || id === node)),
   );
   const known = matches.find(hasData) ?? matches[0];
-  const named = all.find(
-    (place) => node.length >= 8 && place?.node.startsWith(node) === true,
-  );
+  const named = all.find((place) => node.length >= 8 && place?.node.startsWith(node) === true);
   const id = known?.id ?? named?.node;
   const places = locations.filter((place) => place.node === id);
   const isUp = known?.status === "alive" || known?.status === "suspect";

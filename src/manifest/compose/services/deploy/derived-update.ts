@@ -80,7 +80,8 @@ function withOrder(
 ): DeploymentSpec {
   const order = orderOf(service);
   // A project folder or a host path takes its flag from the top-level volume of its name.
-  const flagKeyOf = (name: string): string => [...flags.keys()].find((key) => volumeNameOf(key) === name) ?? name;
+  const flagKeyOf = (name: string): string =>
+    [...flags.keys()].find((key) => volumeNameOf(key) === name) ?? name;
   const folders = allVolumeMountsOf(spec.template)
     .filter(({ bare }) => bare)
     .map(({ volume }) => flagKeyOf(volume));
@@ -90,7 +91,9 @@ function withOrder(
   const written = allVolumeMountsOf(spec.template).flatMap(({ readOnly, volume }) =>
     readOnly ? [] : volume,
   );
-  const writable = volumes.filter((volume) => written.includes(volumeNameOf(volume)) || binds.includes(volume));
+  const writable = volumes.filter(
+    (volume) => written.includes(volumeNameOf(volume)) || binds.includes(volume),
+  );
   const singleWriter = writable.filter((volume) => !flags.has(volume));
   // Several replicas write to their volumes at the same time anyway.
   const isShared = textOf(order) === "start-first" && spec.replicas > 1;
@@ -101,7 +104,8 @@ function withOrder(
     (isDatabase
       ? "cannot be start-first: two instances of a database must not run on the same files"
       : undefined);
-  const edit = isShared || singleWriter.length === 0 ? undefined : multiWriterAdvice(singleWriter, binds.length > 0);
+  const edit =
+    isShared || singleWriter.length === 0 ? undefined : multiWriterAdvice(singleWriter, binds.length > 0);
   const request = order?.kind === "text" ? order : volumes.flatMap((volume) => flags.get(volume) ?? [])[0];
   const stopsFirst = textOf(order) === "stop-first";
   if (request !== undefined && !stopsFirst) {
