@@ -163,12 +163,17 @@ test("planned reboots do not count as outages, but a later power cut does", asyn
   expect(await outagesAfterBoot()).toBe(1);
 });
 
+function imageWithVolume(): string {
+  const config = { entrypoint: ["/web"], command: [], env: [], workingDirectory: "/", user: "" };
+  world.registry.publish("notes", { ...config, volumes: ["/data"] });
+  return "notes";
+}
+
 async function shutDownWithUnnamedData(fields = {}): Promise<{ node: SimulatedNode; before: string[] }> {
   await boot(3);
-  await deploy("web", 1, fields);
+  await deploy("web", 1, { image: imageWithVolume(), ...fields });
   await world.run(3_000);
   const [node, before] = [holder(), promises()];
-  for (const container of node.machine.all()) container.writtenVolumes = ["/data"];
   expect(await timeShutdown(world, node)).toBeLessThan(2_000);
   await world.run(60_000);
   expect(promises()).toEqual([]);
@@ -193,10 +198,9 @@ test.each([
   "%d machines reboot together, and the unnamed volume on n%d survives a slow boot",
   async (nodes, index) => {
     await boot(nodes);
-    await deploy("web", nodes);
+    await deploy("web", nodes, { image: imageWithVolume() });
     await world.run(3_000);
     const [slow, before] = [world.node(index), promises()];
-    for (const container of slow.machine.all()) container.writtenVolumes = ["/data"];
     await timeShutdown(world, ...world.nodes);
     for (const node of world.nodes) if (node !== slow) await world.startAgent(node);
     await world.run(400_000);
@@ -206,16 +210,15 @@ test.each([
   },
 );
 
-test("a replica with files in an unnamed volume is replaced if its machine stays off", async () => {
-  await shutDownWithUnnamedData();
+test("a replica with files in an unnamed volume keeps waiting after the grace period and a restart", async () => {
+  const { node } = await shutDownWithUnnamedData();
   await world.run(maintenanceGraceMs);
-  expect(promises()).toHaveLength(1);
-});
-
-test("a restart replaces a replica that waits for its machine", async () => {
-  await shutDownWithUnnamedData();
   await resultOf(agent().deployments.restart(keyOf("web"), { requestId: "restart" }));
-  expect(await world.until(() => promises().length === 1, 5_000)).toBe(true);
+  await world.run(10_000);
+  expect(promises()).toEqual([]);
+  await world.startAgent(node);
+  await world.run(20_000);
+  expect(nodesOf("web")).toEqual([node.name]);
 });
 
 test("a machine that has shut down is shown as such, and causes a notification only if it stays off", async () => {

@@ -65,18 +65,6 @@ export const wallClocks: readonly Regression[] = [
     testName: "before the clock was corrected",
   },
   {
-    bug: "files in an unnamed volume go unnoticed after the clock went back",
-    patches: [
-      {
-        file: "adapters/runtimes/monitored/bundle/written-volumes.ts",
-        original: " || ctimeMs < sinceMs - populateMsMax",
-        replacement: "",
-      },
-    ],
-    testFile: "./src/adapters/runtimes/monitored/bundle/written-volumes.test.ts",
-    testName: "a day ahead",
-  },
-  {
     bug: "a wrong clock drops the tombstones of promises, or keeps them",
     patches: [
       {

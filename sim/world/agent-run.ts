@@ -194,7 +194,7 @@ export function slowRuntime(
     copyIn: async (id, path, archive) => runtime.copyIn(id, path, archive),
     cpuMicros: async (id) => life.within(runtime.cpuMicros(id)),
     limitCounts: async (id) => life.within(runtime.limitCounts(id)),
-    writtenVolumes: async (id) => life.within(runtime.writtenVolumes(id)),
+    imageVolumeDirectory: async (id, path) => life.within(runtime.imageVolumeDirectory(id, path)),
     usage: async (ids) => life.within(runtime.usage(ids)),
     close: async () => runtime.close(),
   };

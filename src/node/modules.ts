@@ -356,7 +356,7 @@ export class Modules {
   #createTable(
     dependencies: Pick<
       PromiseTableDriverPorts,
-      "volumes" | "volumeLocations" | "dataPlaces" | "cohortRecordOf"
+      "volumes" | "copier" | "volumeLocations" | "dataPlaces" | "cohortRecordOf"
     >,
   ): PromiseTableDriver {
     const { availability, labelsAndTaints } = this.condition;

@@ -316,10 +316,10 @@ export interface ContainerRuntime {
    */
   limitCounts(id: string): Promise<LimitCounts>;
   /**
-   * Returns the `imageVolumes` paths that contain files written by this container or by a container that it
-   * replaced. Empty for an unknown ID.
+   * Returns the host directory that has the container's files at one of its `imageVolumes`. Undefined if there is
+   * none, or if the ID is unknown. The caller may move the directory away once the container has exited.
    */
-  writtenVolumes(id: string): Promise<readonly string[]>;
+  imageVolumeDirectory(id: string, path: string): Promise<string | undefined>;
   /**
    * Removes the host mounts through which an exited container keeps its `mayHang` sources busy. Its logs stay,
    * and a copy from or to its mounts is refused. Does nothing for an unknown ID.

@@ -98,6 +98,12 @@ export interface VolumeCopier {
    * use them.
    */
   takeIntoUse(move: string, users: readonly VolumeUser[], atMs: number): Promise<void>;
+  /**
+   * Moves a host directory into the VolumeStore as this volume, also from another file system. Does nothing if the
+   * directory does not exist. An existing volume with the same name is kept as an old copy. Nothing may write to
+   * the directory.
+   */
+  adopt(volume: MovingVolume, directory: string, user: VolumeUser): Promise<void>;
   /** Aborts and removes the move's incoming copies, complete or not. */
   drop(move: string): Promise<void>;
 

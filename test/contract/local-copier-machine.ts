@@ -38,6 +38,11 @@ export function localMachine(top = mkdtempSync(join(tmpdir(), "muster-copier-"))
         if (text === undefined) rmSync(join(path, name));
         else writeFileSync(join(path, name), text);
     },
+    writeOutside: (files) => {
+      const path = mkdtempSync(join(top, "outside-"));
+      for (const [name, text] of Object.entries(files)) writeFileSync(join(path, name), text);
+      return path;
+    },
     read: async (volume) => filesIn(pathOf(volume)),
     openSnapshots: () => openVolumes(options).snapshots,
     readSnapshot: (id, volume) => filesIn(volumePath(options.root, id, volume)),

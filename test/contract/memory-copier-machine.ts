@@ -19,6 +19,10 @@ export function memoryMachine(): CopierMachine & SnapshotMachine {
         if (text === undefined) held?.delete(name);
         else held?.set(name, text);
     },
+    writeOutside: (files) => {
+      volumes.outside.set("/outside", new Map(Object.entries(files)));
+      return "/outside";
+    },
     read: async ({ owner, volume }) => Object.fromEntries(volumes.files(owner.deployment, volume) ?? []),
     openSnapshots: () => new MemorySnapshots({ volumes, clock: new SystemClock() }),
     readSnapshot: (id, volume) => Object.fromEntries(volumes.snapshots.get(id)?.volumes.get(volume) ?? []),

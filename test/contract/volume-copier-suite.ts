@@ -12,6 +12,8 @@ export interface CopierMachine {
   /** Writes files, creating the volume if needed. A file whose content is undefined is removed. */
   write(volume: OwnedVolume, files: Readonly<Record<string, string | undefined>>): Promise<void>;
   read(volume: OwnedVolume): Promise<Record<string, string>>;
+  /** Creates a directory outside the volume store, and returns its path. */
+  writeOutside(files: Readonly<Record<string, string>>): string;
   dispose(): Promise<void>;
 }
 
@@ -117,6 +119,20 @@ export function runVolumeCopierSuite(name: string, open: () => CopierMachine): v
       expect(await received).toBe(false);
       const refused = target.copier.receive({ ...data, volume: "../data" }, streamPair()[0]);
       await expect(refused).rejects.toBeInstanceOf(VolumeError);
+    });
+
+    test("an adopted directory becomes the volume once, and the former volume becomes an old copy", async () => {
+      const directory = source.writeOutside({ live: "three" });
+      for (const { copier } of [source, target]) await copier.adopt(data, `${directory}-missing`, user);
+      expect([await source.copier.oldCopies(), await target.volumes.owners()]).toEqual([[], []]);
+      await source.copier.adopt(data, directory, user);
+      await source.restarted().adopt({ ...data, move: "again" }, directory, user);
+      expect(await source.read(data)).toEqual({ live: "three" });
+      expect(await source.copier.oldCopies()).toEqual([{ ...data, atMs: user.atMs }]);
+      await target.copier.adopt(data, target.writeOutside({ live: "four" }), user);
+      expect(await target.volumes.owners()).toEqual([
+        { owner, volumes: ["data"], uses: [{ replica: 0, atMs: 70 }] },
+      ]);
     });
 
     test("a volume is set aside once for each move, and its old copy stays until it is removed", async () => {

@@ -36,7 +36,7 @@ const stateCommands = [
   "access add ann --role viewer",
   "namespace quota office --replicas 7",
 ];
-const untouched = ["web", "store", "again", "shop-db", "shop-web"];
+const untouched = ["web", "store", "again", "notes", "shop-db", "shop-web"];
 /** In a quiescent fleet, each datagram is a ping or an ack without gossip: 140 bytes including headers. */
 const gossipBytes = 180;
 /** Longer than the interval between full state exchanges, in which members learn how others see them. */
@@ -80,6 +80,8 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     let programs = "";
     /** An image that no machine has. */
     let late = "";
+    /** The manifest fields of a service whose image has a `VOLUME`. */
+    let notes: object;
     /** The spec of `again` before it was restarted. */
     let declared: DeploymentSpec;
     /** The leader of `web` is upgraded first, and the next leader last. */
@@ -122,9 +124,14 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         await run([release, "apply", "-f", "-", "--wait"], fleet.environment("n1"), JSON.stringify(report)),
       ).toMatchObject({ code: 0 });
       await applyProject(release, "n1");
+      const layout = join(fleet.directory, "idle");
+      await mustRun(["umoci", "config", "--image", `${layout}:1`, "--tag", "3", "--config.volume", "/notes"]);
+      notes = { image: await fleet.push(layout, "3", "notes") };
+      expect(await apply(release, "n1", "notes", notes)).toMatchObject({ code: 0 });
+      for (const replica of ["notes/0", "notes/1"])
+        await by(release, fleet, "n1", "exec", replica, ...shell(`echo ${replica} >/notes/file`));
       before = containers();
       history = await eventsOf("web");
-      const layout = join(fleet.directory, "idle");
       await mustRun(["umoci", "insert", "--image", `${layout}:1`, "--tag", "2", import.meta.path, "/late"]);
       late = await fleet.push(layout, "2", "late");
       const addresses = (await fleet.status()).map(({ address }) => `http://${address}:${port}/`);
@@ -387,6 +394,27 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(said.changed).toBe(false);
       await applyProject(binaryPath, last);
       expect(containers()).toEqual(before);
+    });
+
+    test("keeps the files in an image's VOLUME through the upgrade, a restart and the next update", async () => {
+      const expectFiles = async (): Promise<void> => {
+        for (const replica of ["notes/0", "notes/1"])
+          expect(await fleet.text(first, "exec", replica, "--", "cat", "/notes/file")).toBe(`${replica}\n`);
+      };
+      await expectFiles();
+      const { promises } = await fleet.client(first).promises("fleet");
+      expect(
+        promises.flatMap(({ name, unnamedData }) => (unnamedData ? `${name} ${unnamedData.join()}` : [])),
+      ).toEqual(["notes /notes", "notes /notes"]);
+      await fleet.text(first, "restart", "notes/0", "--wait");
+      await expectFiles();
+      const updated = await apply(binaryPath, first, "notes", { ...notes, env: { VERSION: "2" } });
+      expect(updated).toMatchObject({ code: 0 });
+      await fleet.untilExactly(first, "notes", 2);
+      await expectFiles();
+      const others = before.filter((one) => !one.includes(" notes-"));
+      before = containers();
+      expect(before.filter((one) => !one.includes(" notes-"))).toEqual(others);
     });
 
     test("causes no unexpected agent warnings or exits", async () => {

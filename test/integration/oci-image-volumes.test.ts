@@ -1,7 +1,9 @@
 /** Tests that data in an image's declared volumes survives a container restart. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { chownSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { chownSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { moveDirectory } from "../../src/linux/move-directory.ts";
+import { defined } from "../../src/model/assert.ts";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
@@ -69,15 +71,22 @@ describe.if(runsHere)("image volumes", () => {
     expect(await run("db-2", "cat /data/rows", { replaces: "db-0" })).toEndWith("row");
   });
 
-  test("count as written only if the program wrote files, also after a replacement", async () => {
-    const files = [{ path: "/data/conf", content: "declared", mode: 0o644 }];
-    await run("db-0", "cat /data/first; mkdir /new/deep/empty", { files });
-    expect(await runtime.writtenVolumes("db-0")).toEqual([]);
-    await run("db-1", "echo row > /new/deep/empty/rows", { replaces: "db-0", files });
-    expect(await runtime.writtenVolumes("db-1")).toEqual(["/new/deep"]);
-    await run("db-2", "echo changed > /data/first", { replaces: "db-1" });
-    expect((await runtime.writtenVolumes("db-2")).toSorted()).toEqual(["/data", "/new/deep"]);
-    expect(await runtime.writtenVolumes("gone")).toEqual([]);
+  test("can be moved out of an exited container, and then mounted as volumes", async () => {
+    symlinkSync("/new/deep", join(layer, "link"));
+    await run("db-0", "echo row > /data/rows; echo x > /link/x", { imageVolumes: ["/data", "/link"] });
+    const mounts = [];
+    for (const target of ["/data", "/link"]) {
+      const source = join(rig.directory, `volume-${mounts.length}`);
+      await moveDirectory(defined(await runtime.imageVolumeDirectory("db-0", target), target), source);
+      expect(await runtime.imageVolumeDirectory("db-0", target)).toBeUndefined();
+      mounts.push({ kind: "bind", source, target, readOnly: false, isVolume: true });
+    }
+    const script = "busybox stat -c '%a %u %g' /data; cat /data/first /data/rows /link/x";
+    const said = await run("db-1", script, { replaces: "db-0", imageVolumes: ["/data", "/link"], mounts });
+    expect(said).toBe("700 1000 1001\nthe image's\nrow\nx");
+    for (const id of ["db-1", "gone"])
+      for (const target of ["/data", "/link"])
+        expect(await runtime.imageVolumeDirectory(id, target)).toBeUndefined();
   });
 
   test("are private to each container", async () => {

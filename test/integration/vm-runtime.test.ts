@@ -140,7 +140,9 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
         stat -fc %T /scratch; echo kept >/kept/file; echo new >/data/new; chown 12 /data/new`;
       expect(await output(script)).toBe("bound\nnested\n77\ninit\nrig\nalice 400\ntmpfs\n");
       expect(statSync(onHost("data,1/new")).uid).toBe(12);
-      expect(await runtime.writtenVolumes("web")).toEqual(["/kept"]);
+      expect(await Bun.file(`${await runtime.imageVolumeDirectory("web", "/kept")}/file`).text()).toBe(
+        "kept\n",
+      );
     });
 
     test("the guest's root user cannot write to a read-only mount or create a device node", async () => {

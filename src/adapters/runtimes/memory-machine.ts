@@ -61,8 +61,8 @@ export interface MemoryContainer {
   /** Set by a test to simulate the kernel's counters. */
   limitCounts?: LimitCounts;
   cpuDelays?: () => { readonly cpuWaitMicros: number; readonly throttledPeriods: number };
-  /** Set by a test to simulate writes by the program. */
-  writtenVolumes?: readonly string[];
+  /** Set by a test to simulate image volumes: the host directory of each path. */
+  imageVolumes?: ReadonlyMap<string, string>;
   readonly lines: LogLine[];
   /** Archives copied in, by path. `copyOut` returns them unchanged. */
   readonly archives: Map<string, Uint8Array>;

@@ -171,8 +171,8 @@ export class MemoryRuntime implements ContainerRuntime {
     return this.#machine.get(id)?.limitCounts ?? { oomKills: 0, refusedForks: 0 };
   }
 
-  async writtenVolumes(id: string): Promise<readonly string[]> {
-    return this.#machine.get(id)?.writtenVolumes ?? [];
+  async imageVolumeDirectory(id: string, path: string): Promise<string | undefined> {
+    return this.#machine.get(id)?.imageVolumes?.get(path);
   }
 
   async close(): Promise<void> {

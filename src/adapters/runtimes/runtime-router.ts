@@ -171,10 +171,10 @@ export class RuntimeRouter implements ContainerRuntime {
     return (await this.#runtimeOf(id)).limitCounts(id);
   }
 
-  async writtenVolumes(id: string): Promise<readonly string[]> {
+  async imageVolumeDirectory(id: string, path: string): Promise<string | undefined> {
     const runtime = await this.#runtimeOf(id);
     // A process has no image, and therefore no volumes that an image declares.
-    return runtime === this.#ports.process ? [] : runtime.writtenVolumes(id);
+    return runtime === this.#ports.process ? undefined : runtime.imageVolumeDirectory(id, path);
   }
 
   async releaseVolumes(id: string): Promise<void> {

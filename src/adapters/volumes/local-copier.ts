@@ -36,6 +36,7 @@ import { acknowledge, receivePasses, SendingProcess } from "./passes/move-proces
 import { treeName } from "./passes/records.ts";
 import { LocalSnapshots } from "./snapshots/local-snapshots.ts";
 import { checkVolumePath, volumeFailure, wrapErrors } from "./volume-name.ts";
+import { moveDirectory } from "../../linux/move-directory.ts";
 import { programOutput } from "../../linux/run-program.ts";
 import { volumeDirectory } from "./snapshots/layout.ts";
 
@@ -181,6 +182,19 @@ class LocalCopier implements VolumeCopier {
           await rmdir(path);
         });
     });
+  }
+
+  adopt(volume: MovingVolume, directory: string, user: VolumeUser): Promise<void> {
+    const adopt = async (): Promise<void> => {
+      if ((await ifExists(lstat(directory))) === undefined) return;
+      const place = this.#volumePathOf(volume);
+      await this.#volumes.expect(volume.owner, [user]);
+      await this.setAside({ ...volume, atMs: Math.round(user.atMs) });
+      await moveDirectory(directory, place);
+    };
+    return wrapErrors(`the container's files cannot be moved to volume ${volume.volume}`, volume.volume, () =>
+      this.#volumes.adding(volume.owner.deployment, adopt),
+    );
   }
 
   async drop(move: string): Promise<void> {

@@ -148,6 +148,14 @@ export class MemoryCopier implements VolumeCopier {
     }
   }
 
+  async adopt(volume: MovingVolume, directory: string, user: VolumeUser): Promise<void> {
+    const files = this.#volumes.outside.get(directory);
+    if (files === undefined) return;
+    await this.setAside({ ...volume, atMs: Math.round(user.atMs) });
+    this.#volumes.put(volume, files, [user], user.atMs);
+    this.#volumes.outside.delete(directory);
+  }
+
   async drop(move: string): Promise<void> {
     await this.#step();
     for (const [stream, of] of this.#receiving) {

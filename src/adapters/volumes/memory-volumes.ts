@@ -36,6 +36,8 @@ export class MemoryVolumes implements VolumeStore {
   readonly old = new Map<string, OldCopy & { readonly files: MemoryFiles }>();
   /** The state of `MemorySnapshots`, by ID. */
   readonly snapshots = new Map<string, MemorySnapshot>();
+  /** The directories outside the store that `MemoryCopier` can adopt, by path. */
+  readonly outside = new Map<string, MemoryFiles>();
   /** Free disk space. */
   capacityBytes = 2 ** 40;
   /** False for a file system without extended attributes. */

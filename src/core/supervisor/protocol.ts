@@ -197,6 +197,8 @@ export type SupervisorInput =
       /** Set by `ensure-image`. */
       readonly imageDigest?: string;
       readonly pin?: Pin;
+      /** Set by `ensure-image`, unless empty. See `ContainerEntry`. */
+      readonly unnamedData?: readonly string[];
       /** Set by `ensure-image` if the template asks for the image's health check and the image has one. */
       readonly imageProbe?: Probe;
       /** Set with `imageProbe`. See `Part.startGraceMs`. */
@@ -399,6 +401,8 @@ export interface ContainerRun {
   readonly pin?: Pin;
   /** The digest of the image that was pulled for the container. */
   readonly imageDigest?: string;
+  /** See `ContainerEntry`. */
+  readonly unnamedData?: readonly string[];
   /**
    * For `create`: the ID of the previous, exited container. The new container inherits the previous
    * container's output, and the previous container is removed once the new one is created.
@@ -545,6 +549,8 @@ export interface HeldContainer {
   readonly id: string;
   /** The digest of the image that was pulled for the container. */
   readonly imageDigest?: string;
+  /** See `ContainerEntry`. */
+  readonly unnamedData?: readonly string[];
   /** The container runs, and its startup probe has not succeeded yet. */
   readonly isStartingUp?: true;
 }

@@ -1,10 +1,11 @@
 /** The labels and names that the translator generates. Template hashes depend on them, so they must not change. */
 import { createHash } from "node:crypto";
 import { parseVolumeName } from "../../manifest/values/container.ts";
+import { kubernetesKindLabel } from "../../model/container/labels.ts";
 import { labelOf } from "../../model/deployment/dns-label.ts";
 
 /** The template label with the workload's kind, such as `StatefulSet`, for readers without the document. */
-export const kindLabel = "kubernetes.kind";
+export const kindLabel = kubernetesKindLabel;
 /** The template label with a digest of the pod's labels and annotations. */
 export const metadataLabel = "kubernetes.metadata";
 /** The template label of pods that have a token for the API, with the value `true`. */

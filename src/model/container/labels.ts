@@ -13,6 +13,8 @@ const mainLabel = "muster.main";
 const runLabel = "muster.run";
 /** `input` for a one-off run of another deployment that reads stdin, and `plain` for any other one-off run. */
 const oneOffLabel = "muster.one-off";
+/** The template label with the kind of the Kubernetes workload. Template hashes depend on its name. */
+export const kubernetesKindLabel = "kubernetes.kind";
 
 export interface LogOwner {
   readonly namespace: string;

@@ -3,9 +3,6 @@ import type { PromiseView } from "../views.ts";
 
 export type UnnamedDataHolder = Pick<PromiseView, "namespace" | "name" | "replica" | "unnamedData">;
 
-/** Maximum number of paths that are reported for one replica. */
-export const unnamedPathsMax = 10;
-
 export interface UnnamedDataReport {
   /** The replicas that have unnamed data. */
   readonly holders: readonly UnnamedDataHolder[];

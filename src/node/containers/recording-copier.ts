@@ -15,6 +15,8 @@ export function recordingCopier(copier: VolumeCopier, identities: VolumeIdentiti
       await identities.changing(volumes, () => copier.takeIntoUse(move, users, atMs));
     },
     drop: (...args) => copier.drop(...args),
+    adopt: (volume, directory, user) =>
+      identities.changing([volume], () => copier.adopt(volume, directory, user)),
     setAside: (old) => identities.changing([old], () => copier.setAside(old)),
     oldCopies: () => copier.oldCopies(),
     sizeOfOld: (...args) => copier.sizeOfOld(...args),

@@ -7,6 +7,7 @@ import type { Resources } from "../../model/deployment/spec.ts";
 import type { ImageStore } from "../../ports/image-store.ts";
 import type { Prober } from "../../ports/prober.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
+import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import type { CrashOutputPorts } from "./output/crash-output.ts";
 import type { InstanceLeasePorts } from "./leases/instance-leases.ts";
 import type { Turn } from "../turn/turn.ts";
@@ -43,6 +44,7 @@ export interface PromiseTableDriverPorts
   readonly loads: LoadResolver;
   readonly peerImages: PeerImages;
   readonly volumes: VolumeStore;
+  readonly copier: Pick<VolumeCopier, "adopt">;
   readonly scratch: ScratchStore;
   /** Returns the address at which other nodes reach this node. */
   readonly nodeAddress: () => string;

@@ -6,6 +6,7 @@ import type { Store, StoreWrite } from "../../ports/store.ts";
 import { decodeAs, encode } from "../../wire/encoding/codec.ts";
 import { promiseTableRecordSchema } from "../../wire/cohort/promise-table.ts";
 import { withPins } from "./spec/pinned-images.ts";
+import { withUnnamedData } from "./spec/image-volumes.ts";
 import { fitted } from "../../wire/encoding/fit.ts";
 
 export async function loadRecords(
@@ -13,7 +14,8 @@ export async function loadRecords(
   images: ImageStore,
 ): Promise<PromiseTableRecord[]> {
   const stored = await store.scan("promises");
-  return Promise.all(stored.map(({ value }) => withPins(images, decodeAs(promiseTableRecordSchema, value))));
+  const records = stored.map(({ value }) => decodeAs(promiseTableRecordSchema, value));
+  return Promise.all(records.map(async (record) => withUnnamedData(images, await withPins(images, record))));
 }
 
 export function writesOf(effect: Extract<SupervisorEffect, { readonly kind: "persist" }>): StoreWrite[] {

@@ -1,6 +1,5 @@
 /** Composition of the modules that serve requests from users and from other nodes. */
 import type { PromiseView } from "../../model/views.ts";
-import { unnamedDataOf } from "../promises/instances/unnamed-data.ts";
 import type { HeartbeatBatcherPorts } from "../cohorts/liveness/heartbeat-batcher.ts";
 import { promiseView } from "../cohorts/views/deployment-views.ts";
 import { Containers, type ContainersPorts } from "../containers/containers.ts";
@@ -57,14 +56,14 @@ export function openRequests(dependencies: RequestsPorts, options: AgentOptions)
     dataAbandonment: deployments.dataAbandonment,
     inspect: deployments.inspect.bind(deployments),
     runs: deployments.runs.bind(deployments),
-    ownPromises: (): Promise<readonly PromiseView[]> =>
-      Promise.all(
-        dependencies.promiseTable.entries().map(async (entry) => ({
-          ...promiseView(entry, options),
-          ...(await unnamedDataOf(dependencies.runtime, entry)),
-          ...omitUndefined({ resync: dependencies.replication?.resyncProgress(entry.terms) }),
-        })),
-      ),
+    ownPromises: async (): Promise<readonly PromiseView[]> =>
+      dependencies.promiseTable.entries().map((entry) => ({
+        ...promiseView(entry, options),
+        ...omitUndefined({
+          unnamedData: entry.report.unnamedData,
+          resync: dependencies.replication?.resyncProgress(entry.terms),
+        }),
+      })),
   };
   installHandlers(ports);
   const localVolumes = new NodeVolumes(ports);

@@ -41,6 +41,7 @@ const containerEntrySchema = v.object({
   imageDigest: v.exactOptional(v.string()),
   pin: v.exactOptional(pinSchema),
   imageProbe: v.exactOptional(probeSchema),
+  unnamedData: v.exactOptional(v.array(v.string())),
 });
 
 export const promiseTableRecordSchema = v.variant("kind", [

@@ -27,6 +27,7 @@ import { BundleMetas } from "./bundle/metadata-cache.ts";
 import {
   bundlePaths,
   createBundle,
+  imageVolumePath,
   isContainerId,
   listIds,
   readPid,
@@ -69,7 +70,7 @@ import {
 import { attachTo } from "./sessions/attach.ts";
 import { removeUnusedVolumes, tearDown } from "./teardown.ts";
 import type { FileSpec } from "../../../model/deployment/spec.ts";
-import { writtenVolumes } from "./bundle/written-volumes.ts";
+import { followInside } from "./bundle/resolve-in-root.ts";
 import { rewriteFile } from "./bundle/declared-file.ts";
 import { hangingMountsOf, readHangingMounts } from "./bundle/hanging-mounts.ts";
 
@@ -295,11 +296,18 @@ export class MonitoredContainers implements ContainerRuntime {
     return { oomKills: oomKills(tree, cgroup), refusedForks: refusedForks(tree, cgroup) };
   }
 
-  async writtenVolumes(id: string): Promise<readonly string[]> {
+  async imageVolumeDirectory(id: string, path: string): Promise<string | undefined> {
     const { paths } = this.#container(id);
-    return writtenVolumes(
-      paths.config,
-      join(this.#directories.volumes, this.#metas.read(paths)?.volumes ?? id),
+    const kept = this.#metas.read(paths)?.volumes;
+    if (kept === undefined) return undefined;
+    const find = (target: string): string | undefined => {
+      const directory = imageVolumePath(join(this.#directories.volumes, kept), target);
+      return existsSync(directory) ? directory : undefined;
+    };
+    // The directory is named after the path to which the image's symlinks lead.
+    return (
+      find(path) ??
+      (existsSync(paths.merged) ? find(followInside(paths.merged, path)?.path ?? path) : undefined)
     );
   }
 

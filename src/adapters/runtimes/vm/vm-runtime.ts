@@ -1,6 +1,5 @@
 /** The runtime `vm`. This class redirects the operations that the host's kernel cannot perform to the guest. */
 import { existsSync } from "node:fs";
-import { join } from "node:path";
 import type { ExecSession } from "../../../model/container/exec.ts";
 import type { FileSpec } from "../../../model/deployment/spec.ts";
 import type { LimitCounts } from "../../../model/problems/limit-hits.ts";
@@ -14,8 +13,7 @@ import type {
   TimedFreeze,
 } from "../../../ports/container-runtime.ts";
 import { declaredFilePath } from "../monitored/bundle/declared-file.ts";
-import { bundlePaths, readMeta, runtimeDirectories } from "../monitored/bundle/layout.ts";
-import { writtenVolumes } from "../monitored/bundle/written-volumes.ts";
+import { bundlePaths, runtimeDirectories } from "../monitored/bundle/layout.ts";
 import { MonitoredContainers } from "../monitored/monitored-containers.ts";
 import { monitoredContainersDefaults } from "../monitored/options.ts";
 import { asRuntimeError, attempting } from "../monitored/runtime-failure.ts";
@@ -156,12 +154,6 @@ export class VmRuntime extends MonitoredContainers {
     const counters = this.#guest(id)?.counters;
     await counters?.refresh();
     return counters?.sample?.limits ?? super.limitCounts(id);
-  }
-
-  override async writtenVolumes(id: string): Promise<readonly string[]> {
-    const { paths } = this.inspect(id);
-    const volumes = join(runtimeDirectories(this.#root).volumes, readMeta(paths)?.volumes ?? id);
-    return writtenVolumes(vmPaths(paths).guestConfig, volumes);
   }
 
   /** Returns the Linux guest of a container in one of the phases. */

@@ -62,6 +62,8 @@ export interface ContainerEntry extends VmStart {
   readonly pin?: Pin;
   /** The image's health check, if the template asks for it. */
   readonly imageProbe?: Probe;
+  /** The image's `VOLUME` paths at which the node mounts a volume that the template lacks. */
+  readonly unnamedData?: readonly string[];
 }
 
 /** A promise as stored in the promise table on disk. */

@@ -25,6 +25,9 @@ import { awaitsPorts } from "../sleep/stages.ts";
 import { updateSleepStatus } from "../sleep/status.ts";
 import { isStoppedForRestore } from "../containers/restore-hold.ts";
 
+/** The limit of the report's schema. */
+const unnamedPathsMax = 64;
+
 function reportOf(entry: PromiseEntry): InstanceReport {
   const problems = (entry.reported?.problems ?? []).concat(entry.sleepProblem ?? []);
   const { chosenPorts, network, containers, phase, ready, sinceMs, sleep, warnings = [] } = entry;
@@ -34,6 +37,7 @@ function reportOf(entry: PromiseEntry): InstanceReport {
   const message =
     entry.message ?? containerMessageOf(entry) ?? (sleep === "timed-out" ? timeoutReason(entry) : undefined);
   const imageDigest = containers[entry.terms.template.initContainers.length]?.imageDigest;
+  const unnamedData = unnamedPathsOf(entry);
   return {
     promise: entry.terms.id,
     seq: entry.seq,
@@ -45,9 +49,16 @@ function reportOf(entry: PromiseEntry): InstanceReport {
     ...omitUndefined({ imageDigest, chosenPorts, network, sleep }),
     ...(problems.length === 0 || entry.desired === "released" ? {} : { problems }),
     ...(warnings.length > 0 && { warnings }),
+    ...(unnamedData.length > 0 && { unnamedData }),
     ...(phase === "stopped" && omitUndefined({ isUnstarted: entry.isUnstarted })),
     containers: isStopping || phase === "stopped" ? [] : containerReports(entry),
   };
+}
+
+/** A container that has never started has written nothing, so its replica may still go to another node. */
+function unnamedPathsOf({ containers }: PromiseEntry): readonly string[] {
+  const paths = containers.flatMap(({ unnamedData = [], starts }) => (starts > 0 ? unnamedData : []));
+  return [...new Set(paths)].toSorted().slice(0, unnamedPathsMax);
 }
 
 function restartsOf({ containers }: PromiseEntry): number {
@@ -122,7 +133,7 @@ function createView(instance: Instance): PromiseEntryView {
   const { entry, parts } = instance;
   const { terms, cohort, desired, releaseReason, reported, reloading, isUnstarted } = entry;
   const containers = parts.map((part): HeldContainer => {
-    const { imageDigest, hasStartedUp } = entryOf(instance, part);
+    const { imageDigest, unnamedData, hasStartedUp } = entryOf(instance, part);
     const id = replacedIdOf(instance, part) ?? runIdOf(instance, part);
     const view = {
       name: part.name,
@@ -130,7 +141,7 @@ function createView(instance: Instance): PromiseEntryView {
       id,
       ...(part.state.kind === "running" && !hasStartedUp ? { isStartingUp: true as const } : {}),
     };
-    return imageDigest === undefined ? view : { ...view, imageDigest };
+    return { ...view, ...omitUndefined({ imageDigest, unnamedData }) };
   });
   const view = {
     terms,

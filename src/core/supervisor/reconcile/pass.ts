@@ -349,12 +349,12 @@ function runOf(instance: Instance, part: Part): ContainerRun {
   const attempt = state.kind === "none" ? entryOf(instance, part).attempt : state.attempt;
   const replaces = replacedIdOf(instance, part);
   const pin = pinOf(instance, part);
-  const { imageDigest } = entryOf(instance, part);
+  const { imageDigest, unnamedData } = entryOf(instance, part);
   return {
     id: runIdOf(instance, part),
     attempt,
     template,
-    ...omitUndefined({ pin, imageDigest, replaces, stopTimeoutMs: part.ending?.timeoutMs }),
+    ...omitUndefined({ pin, imageDigest, unnamedData, replaces, stopTimeoutMs: part.ending?.timeoutMs }),
   };
 }
 

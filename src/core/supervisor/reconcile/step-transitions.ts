@@ -118,6 +118,8 @@ export function partStepDone(
       if (done.imageDigest !== undefined)
         updateContainerEntry(instance, part, { imageDigest: done.imageDigest });
       if (done.pin !== undefined) setPin(instance, part, done.pin);
+      if (done.unnamedData !== undefined)
+        updateContainerEntry(instance, part, { unnamedData: done.unnamedData });
       setImageProbe(instance, part, done.imageProbe);
       part.startGraceMs = done.startGraceMs;
       return;

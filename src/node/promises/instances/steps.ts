@@ -22,13 +22,22 @@ import type { Probe } from "../../../model/container/probe.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { signalNumberOf } from "../../../model/container/signal.ts";
 import type { PortSpec, ReplicaTemplate, Resources } from "../../../model/deployment/spec.ts";
-import { isLocalVolume, needsImages, portsOf, volumeMountsOf } from "../../../model/deployment/template.ts";
+import {
+  isLocalVolume,
+  needsImages,
+  portsOf,
+  volumeMountsOf,
+  type VolumeMount,
+} from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import { reasonOf, RuntimeError, type ContainerRuntime } from "../../../ports/container-runtime.ts";
 import { FabricError, type Fabric } from "../../../ports/fabric.ts";
 import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
-import { VolumeError, type VolumeStore } from "../../../ports/volume-store.ts";
+import { VolumeError, type VolumeStore, type VolumeUser } from "../../../ports/volume-store.ts";
+import type { VolumeCopier } from "../../../ports/volume-copier.ts";
+import { imageVolumeMountsOf } from "../../../model/storage/replica-data.ts";
+import { termsOfAddedMount, unnamedDataOf } from "../spec/image-volumes.ts";
 import { withApiSocket, type ApiSockets } from "./api-sockets.ts";
 import { containerSpecOf } from "../spec/container-spec.ts";
 import { withoutDeviceFiles } from "../spec/device-files.ts";
@@ -63,6 +72,7 @@ export interface InstanceStepsPorts {
   readonly peerImages: PeerImages;
   readonly fabric: Fabric;
   readonly volumes: VolumeStore;
+  readonly copier: Pick<VolumeCopier, "adopt">;
   readonly clock: Clock;
   readonly csi: CsiHost;
   readonly seal: FileSeal;
@@ -87,6 +97,7 @@ export interface InstanceStepsPorts {
 export interface StepResult {
   readonly imageDigest?: string;
   readonly pin?: Pin;
+  readonly unnamedData?: readonly string[];
   readonly imageProbe?: Probe;
   readonly startGraceMs?: number;
   readonly vm?: VmStart;
@@ -148,7 +159,13 @@ export class InstanceSteps {
     if (step === "ensure-image") {
       const { image, ...pinned } = await this.#pull(effect, run);
       const imageDigest = image.digest;
-      return { imageDigest, ...pinned, ...(await this.#imageProbe({ ...run, imageDigest })) };
+      const unnamedData = unnamedDataOf(terms, run.template, image);
+      return {
+        imageDigest,
+        ...pinned,
+        ...(unnamedData.length > 0 && { unnamedData }),
+        ...(await this.#imageProbe({ ...run, imageDigest })),
+      };
     }
     await this.#performOn(run, effect);
     const isStarting = step === "create" || step === "start";
@@ -183,6 +200,7 @@ export class InstanceSteps {
       case "kill":
         return runtime.signal(id, signalKill);
       case "remove":
+        await this.#adoptFiles(terms, run, id);
         await runtime.remove(id);
         return this.#releaseVolumes(terms, run);
       case "ensure-image":
@@ -191,9 +209,33 @@ export class InstanceSteps {
     }
   }
 
-  async #releaseVolumes(terms: PromiseTerms, { template }: ContainerRun): Promise<void> {
+  /**
+   * Moves the files that a container has in the runtime's own image volumes to the replica's volumes. An agent of
+   * protocol version 6 creates such containers. The files stay in place while the container runs, because a copy to
+   * another file system would miss its writes, and because the machine may return to that agent.
+   */
+  async #adoptFiles(terms: PromiseTerms, run: ContainerRun, id: string): Promise<void> {
+    const { runtime, copier, volumes } = this.#ports;
+    for (const mount of addedMountsOfRun(terms, run)) {
+      const directory = await runtime.imageVolumeDirectory(id, mount.target);
+      if (directory === undefined) continue;
+      // A container that has lost its monitor may still write.
+      await runtime.signal(id, signalKill);
+      const { owner, volume } = placeOfVolume(terms, mount);
+      const user = this.#userOf(terms);
+      await copier.adopt({ owner, volume, move: `image-${Math.round(user.atMs)}` }, directory, user);
+      // Announces the volume in the fleet's directory.
+      await volumes.directory(owner, volume, user);
+    }
+  }
+
+  #userOf(terms: PromiseTerms): VolumeUser {
+    return { replica: dataHolderOf(terms).replica, promise: terms.id, atMs: this.#ports.clock.wallMs() };
+  }
+
+  async #releaseVolumes(terms: PromiseTerms, run: ContainerRun): Promise<void> {
     const { volumes, clock } = this.#ports;
-    for (const { owner, volume } of volumeMountsOf(template)
+    for (const { owner, volume } of [...volumeMountsOf(run.template), ...addedMountsOfRun(terms, run)]
       .filter(isLocalVolume)
       .map((mount) => placeOfVolume(terms, mount)))
       await volumes.release(owner.deployment, volume, Math.round(clock.wallMs()));
@@ -238,18 +280,18 @@ export class InstanceSteps {
         terms: this.#ports.currentTerms(terms),
       }));
     const complete = context === undefined ? expanded : withSetVariables(expanded, context);
-    const run = { ...unresolved, template: resolveContainer(complete, terms.template, seal) };
+    const resolved = resolveContainer(complete, terms.template, seal);
+    const added = addedMountsOfRun(terms, unresolved);
+    const run = { ...unresolved, template: { ...resolved, mounts: [...resolved.mounts, ...added] } };
+    if (run.replaces !== undefined) await this.#adoptFiles(terms, unresolved, run.replaces);
     const endpoint = (await fabric.list()).find(({ id }) => id === endpointId);
     const nameServer = await this.#ports.namesAt();
     const directories = new Map<string, string>();
     const mounted = new Map<string, string>();
-    const user = {
-      replica: dataHolderOf(terms).replica,
-      promise: terms.id,
-      atMs: this.#ports.clock.wallMs(),
-    };
+    const user = this.#userOf(terms);
     for (const mount of volumeMountsOf(run.template)) {
-      const directory = await this.#ports.mounts.directory(terms, mount);
+      const owning = added.includes(mount) ? termsOfAddedMount(terms, mount) : terms;
+      const directory = await this.#ports.mounts.directory(owning, mount);
       if (directory !== undefined) mounted.set(mount.target, directory);
       const place = placeOfVolume(terms, mount);
       if (directory !== undefined || directories.has(place.key)) continue;
@@ -403,6 +445,13 @@ export class InstanceSteps {
     const name = run.template.stopSignal ?? image?.config.stopSignal ?? "SIGTERM";
     return signalNumberOf(name) ?? (Number(name) || signalTerm);
   }
+}
+
+function addedMountsOfRun(
+  terms: PromiseTerms,
+  { template, unnamedData = [] }: ContainerRun,
+): readonly VolumeMount[] {
+  return imageVolumeMountsOf(terms.template, template, unnamedData);
 }
 
 /** Error codes for which an immediate retry will not help. */

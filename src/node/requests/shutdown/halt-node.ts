@@ -16,7 +16,6 @@ import { shutdownKeeping, type Shutdown } from "../../../model/fleet/maintenance
 import type { ReplicatedDisks } from "../../../ports/replicated-disks.ts";
 import { handOverVotes, type HandoverPorts } from "../../cohorts/handover.ts";
 import type { OwnCondition } from "../../fleet/node-settings/own-condition.ts";
-import { unnamedDataOf, type UnnamedDataRuntime } from "../../promises/instances/unnamed-data.ts";
 import { ReplicaHandover, type ReplicaHandoverPorts } from "./hand-over-replicas.ts";
 import { awaitTryReports, returnTries, type JobTriesPorts } from "./job-tries.ts";
 import type { Replication } from "../../replication/replication.ts";
@@ -31,7 +30,6 @@ export interface HaltPorts
   readonly promiseTable: PromiseTableDriver;
   readonly membership: HandoverPorts["fleet"] & { readonly isSearching: boolean };
   readonly condition: OwnCondition;
-  readonly runtime: UnnamedDataRuntime;
   readonly disks?: ReplicatedDisks;
   readonly replication: Pick<Replication, "stopServing"> | undefined;
 }
@@ -52,7 +50,7 @@ export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
   returnTries(ports, self, causeText("machine-shutdown"));
   const searchEnd = clock.now() + searchMs;
   while (ports.membership.isSearching && clock.now() < searchEnd) await pause(clock, pollIntervalMs);
-  const shutdown = shutdownKeeping(await deploymentsWithUnnamedData(ports));
+  const shutdown = shutdownKeeping(deploymentsWithUnnamedData(ports));
   const replicas = new ReplicaHandover(ports, shutdown);
   await attempt(ports, "handing over to other nodes", handoverMs, (signal) =>
     handOverWork(ports, { shutdown, replicas }, signal),
@@ -87,22 +85,18 @@ async function handOverWork(
   if (condition.gossiped().condition === "draining") await replicas.wait(movable, signal);
 }
 
-/** A replica that cannot be checked counts as having files. */
-async function deploymentsWithUnnamedData(ports: HaltPorts): Promise<readonly DeploymentId[]> {
-  const entries = new Set(ports.promiseTable.entries());
-  await attempt(ports, "checking for unnamed volumes", marginMs, async () => {
-    const checks = [...entries].map(async (entry) => {
-      if ((await unnamedDataOf(ports.runtime, entry)).unnamedData === undefined) entries.delete(entry);
-    });
-    await Promise.allSettled(checks);
-  });
+/** The leader learns of these replicas from their reports, but cannot log that while the fleet has outdated nodes. */
+function deploymentsWithUnnamedData(ports: HaltPorts): readonly DeploymentId[] {
+  const entries = ports.promiseTable
+    .entries()
+    .filter(({ desired, report }) => desired === "running" && report.unnamedData !== undefined);
   for (const { terms } of entries)
-    ports.logger.info("a replica stays on this node, because a move would lose its unnamed volumes", {
+    ports.logger.info("a replica stays on this node, with the volumes of its image", {
       deployment: deploymentName(terms),
       replica: terms.replica,
     });
   // A replica would leave with its shared replicated volumes, so they stay too.
-  return [...entries].flatMap(({ terms: { deployment, namespace, template } }) => [
+  return entries.flatMap(({ terms: { deployment, namespace, template } }) => [
     deployment,
     ...heldVolumesOf(template).map((volume) => deploymentIdOf(namespace, holderNameOf(volume))),
   ]);

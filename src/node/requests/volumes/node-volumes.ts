@@ -17,6 +17,8 @@ import { deploymentIdOf, volumeIdOf } from "../../../wire/encoding/digest.ts";
 import { MissingDataError, type DataState } from "../../containers/volume-identities.ts";
 import type { DataAbandonment } from "./abandon-data.ts";
 import { placeOfVolume, sharedOwner } from "../../promises/spec/volume-locations.ts";
+import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
+import { addedMountsOf } from "../../promises/spec/image-volumes.ts";
 import { listTimeoutMs } from "../../containers/volumes-on.ts";
 import type { MoveSetVolume, OldCopyView } from "../../../model/storage/volume-move.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -40,7 +42,7 @@ export interface NodeVolumesPorts
   readonly deployments: ListingPorts["deployments"] & HeldRemovalPorts["deployments"];
   readonly volumes: VolumeStore;
   readonly copier: Pick<VolumeCopier, "oldCopies" | "sizeOfOld" | "removeOld">;
-  readonly promiseTable: { entries(): Iterable<{ readonly terms: PromiseTerms }> };
+  readonly promiseTable: { entries(): Iterable<Pick<PromiseEntryView, "terms" | "containers">> };
   readonly clock: Clock;
   readonly logger: Logger;
   readonly dataAbandonment: Pick<DataAbandonment, "volumeRemoved">;
@@ -355,8 +357,11 @@ export class NodeVolumes implements VolumesApi {
       const place = placeOfVolume(terms, mount);
       return place.owner.deployment === owner && place.volume === volume;
     };
-    for (const { terms } of this.#ports.promiseTable.entries())
-      if (localVolumeMountsOf(terms.template).some((mount) => mountsVolume(terms, mount))) return terms;
+    for (const entry of this.#ports.promiseTable.entries()) {
+      const { terms } = entry;
+      const mounts = [...localVolumeMountsOf(terms.template), ...addedMountsOf(entry)];
+      if (mounts.some((mount) => mountsVolume(terms, mount))) return terms;
+    }
     return undefined;
   }
 }

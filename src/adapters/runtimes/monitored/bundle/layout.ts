@@ -18,6 +18,7 @@
  *     <root>/sandboxes/<name>  resources shared by the containers of a sandbox (sandbox.ts)
  *     <root>/runtime/<id>      the OCI runtime's own state
  */
+import { createHash } from "node:crypto";
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
@@ -42,6 +43,11 @@ export function runtimeDirectories(root: string): RuntimeDirectories {
     sandboxes: join(root, "sandboxes"),
     volumes: join(root, "volumes"),
   };
+}
+
+/** Returns the host directory of the image volume at `target`. `kept` is a directory in `volumes`. */
+export function imageVolumePath(kept: string, target: string): string {
+  return join(kept, createHash("sha256").update(target).digest("hex"));
 }
 
 export interface BundlePaths {

@@ -1,17 +1,18 @@
 /**
  * Image volumes: the directories that an image declares with VOLUME. Each starts with the image's content and
- * is writable even if the root is read-only.
+ * is writable even if the root is read-only. The agent covers a service's data paths with volumes, so this file
+ * serves the remaining paths, such as a job's.
  *
- * A replacement container inherits the image volumes, so that a restarted database keeps its data. The
+ * A replacement container inherits the image volumes, so that a restarted program finds its files. The
  * volumes are therefore stored outside the writable layer, which may be lost on power failure. With a user
  * namespace, the volumes stay in the writable layer and are removed with the container, because their files
  * belong to that container's uid range.
  */
-import { createHash } from "node:crypto";
 import { chownSync, existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { join, posix } from "node:path";
 import { isSystemPath } from "../../../../model/container/system-paths.ts";
 import type { ContainerMount, ContainerSpec } from "../../../../ports/container-runtime.ts";
+import { imageVolumePath } from "../../monitored/bundle/layout.ts";
 import { followInside } from "../../monitored/bundle/resolve-in-root.ts";
 import { copyTree } from "./populate.ts";
 
@@ -74,7 +75,7 @@ export async function createImageVolumes(
  * copied from the image.
  */
 async function inheritableVolume(id: string, kept: string, merged: string, path: string): Promise<string> {
-  const volume = join(kept, createHash("sha256").update(path).digest("hex"));
+  const volume = imageVolumePath(kept, path);
   if (existsSync(volume)) return volume;
   mkdirSync(kept, { recursive: true, mode: 0o700 });
   const copy = `${volume}.new`;
