@@ -1,7 +1,6 @@
 import { describe, expect, spyOn, test as always } from "bun:test";
 import { ClaimDeletion } from "../../src/kubernetes/claims/deletion.ts";
 import { withBinding } from "../../src/kubernetes/claims/binding.ts";
-import { protectNewVolumes } from "../../src/applying/resolved.ts";
 import type { KubernetesObject } from "../../src/kubernetes/object.ts";
 import { formatRecord } from "../../src/kubernetes/objects/records.ts";
 import { translate } from "../../src/kubernetes/translate/translate.ts";
@@ -218,6 +217,27 @@ test("a replicated claim grows within the storage quota, and cannot shrink", asy
   expect(await refusal(send(sized("1Gi")))).toContain("cannot shrink");
 });
 
+const prune = "apply -f - --application shop --prune";
+test.each<[string, KubernetesObject, () => Promise<void>]>([
+  ["muster delete", user("db"), () => muster("delete db")],
+  ["muster delete of a StatefulSet", set(claim(), 1), () => muster("delete db")],
+  ["muster delete --all", user("db"), () => muster("delete --all --yes")],
+  ["muster delete -f", user("db"), () => muster("delete -f -", user("db"))],
+  ["pruning", user("db"), () => muster(prune, claim())],
+  ["an update by muster apply", user("db"), () => muster(prune, claim(), user("db", {}, []))],
+  ["an update by kubectl", user("db"), () => send(user("db", {}, []))],
+])(
+  "deleting a claim deletes its data, if the claim lost its workload through %s",
+  async (_way, db, leave) => {
+    await using _ = await startFleet();
+    await muster(prune, claim(), db);
+    await write("db");
+    await leave();
+    await send(`${pvc}/data`, `${pvc}/data-db-0`);
+    expect([await claimNames(), await volumes()]).toEqual([[], []]);
+  },
+);
+
 test("a class with Retain keeps the data of a deleted claim, and a new claim still starts empty", async () => {
   await using _ = await startFleet();
   const data = claim("storageClassName: kept");
@@ -302,7 +322,7 @@ describe("data stays", () => {
     expect([await claimNames(), await files("native")]).toEqual([[], ["rows"]]);
   });
 
-  test.each(["never used", "muster delete", "pruning", "the API", "an editor"])(
+  always.each(["the API", ...(isLong ? ["never used", "muster delete", "pruning"] : [])])(
     "of a newer volume of the claim's name (%s)",
     async (way) => {
       await using _ = await startFleet();
@@ -310,7 +330,7 @@ describe("data stays", () => {
       await (way === "never used" ? send(claim()) : muster(apply, claim(), user("db")));
       if (way !== "never used") {
         const { node } = await pod("db");
-        if (way === "the API" || way === "an editor") await client.delete({ namespace, name: "db" });
+        if (way === "the API") await client.delete({ namespace, name: "db" });
         else await (way === "pruning" ? muster(apply, claim()) : muster("delete db --wait"));
         await waitFor("the removal", () =>
           client.removeVolume({ namespace }, "data", { node: node.id }).then(
@@ -320,18 +340,35 @@ describe("data stays", () => {
         );
       }
       const native = specOf(user("native"), claim());
-      if (way === "an editor") await protectNewVolumes(client.asEditorOf(namespace), [native]);
-      const services = { native: { image: "web", volumes: ["data:/data"] } };
-      if (way === "the API")
-        await muster("apply -f -", { name: "shop", services, volumes: { data: { name: "data" } } });
-      else await client.declare(native, { createOnly: true });
+      await client.declare(native, { createOnly: true });
       await write("native");
       await muster("delete native --wait");
-      await send(`${pvc}/data`);
+      await send(object("ConfigMap", "other", ""), `${pvc}/data`);
       await client.declare(native, { createOnly: true });
       expect([await claimNames(), await files("native")]).toEqual([[], ["rows"]]);
     },
   );
+
+  test("of a newer volume with the name of a member's claim", async () => {
+    await using _ = await startFleet();
+    await send(set(claim(), 1));
+    const [{ node }, { spec }] = [await pod("db"), await client.inspect(db)];
+    await send(object("ConfigMap", "other", ""));
+    await client.delete(db);
+    await waitFor("the removal", () =>
+      client.removeVolume(db, "data.0", { node: node.id }).then(
+        () => true,
+        () => false,
+      ),
+    );
+    const native = { ...spec, template: withoutDocument(spec.template) };
+    await client.declare(native, { createOnly: true });
+    await write("db");
+    await muster("delete db --wait");
+    await send(`${pvc}/data-db-0`);
+    await client.declare(native, { createOnly: true });
+    expect([await claimNames(), await files("db")]).toEqual([[], ["rows"]]);
+  });
 
   always("under a retention policy, until the finalizers are removed", async () => {
     await using _ = await startFleet();

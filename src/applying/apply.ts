@@ -13,7 +13,7 @@ import { deploymentName } from "../model/deployment/spec.ts";
 import { ProblemError } from "../model/problems/problem.ts";
 import { deploymentsIn } from "../model/deployment/declaration.ts";
 import {
-  protectNewVolumes,
+  prepareClaimRecords,
   reconcileNamespaces,
   refuseClaimRemoval,
   withClaimData,
@@ -126,7 +126,10 @@ async function applyResolved(
   }
   const refusals = works.flatMap((work) => work.refusals);
   if (refusals.length > 0) return { ...nothingWritten, refusals, left: undeclared };
-  await protectNewVolumes(client, specs);
+  const recordClaims = await prepareClaimRecords(client, [
+    ...(declared.resolved?.namespaces ?? []),
+    ...(options.prune === true ? undeclared.map(({ namespace }) => namespace) : []),
+  ]);
   await recorder?.begin(works);
   const written = await withClaimData(
     client,
@@ -163,6 +166,7 @@ async function applyResolved(
     const pruned = mayPrune ? await work.prune(areRunning) : { ...nothingWritten, refusals: work.heldUp };
     done = joined(done, pruned);
   }
+  if (!done.isCutOff) await recordClaims();
   const deleted = new Set(
     done.writes.flatMap(({ key, end }) => (end === "deleted" ? deploymentName(key) : [])),
   );

@@ -9,7 +9,7 @@ import { existing } from "./deployments/plan.ts";
 import { deletion } from "./deployments/writes.ts";
 import { deleteDocument } from "./documents/document-kind.ts";
 import type { ApplyOptions } from "./kind.ts";
-import { reconcileNamespaces, refuseClaimRemoval } from "./resolved.ts";
+import { prepareClaimRecords, reconcileNamespaces, refuseClaimRemoval } from "./resolved.ts";
 import { volumesToDelete } from "./volumes/deletion.ts";
 
 /** A declaration that does not exist in the fleet is only noted, so that an interrupted deletion can be repeated. */
@@ -33,6 +33,8 @@ export async function deleteDeclared(
   await refuseClaimRemoval(client, [...deployments, ...documents]);
   const volumes = await volumesToDelete(client, specs);
   await onMessages?.([...absent, ...messages, ...volumes.messages]);
+  const namespaces = kubernetes?.objects.flatMap(({ object }) => object.metadata.namespace ?? []) ?? [];
+  const recordClaims = await prepareClaimRecords(client, namespaces);
   const first = await writeEach([...keys, ...deployments, ...volumes.holders], (key) =>
     deletion(client, key),
   );
@@ -40,6 +42,6 @@ export async function deleteDeclared(
   if (first.refusals.length > 0) return { ...first, untried: [...first.untried, ...documents] };
   const done = joined(first, await writeConcurrently(documents, (view) => deleteDocument(client, view)));
   if (done.isCutOff) return done;
-  const namespaces = kubernetes?.objects.flatMap(({ object }) => object.metadata.namespace ?? []) ?? [];
+  await recordClaims();
   return { ...done, refusals: [...done.refusals, ...(await reconcileNamespaces(client, namespaces))] };
 }

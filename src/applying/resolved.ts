@@ -4,9 +4,9 @@
  */
 import type { MusterClient } from "../client/muster-client.ts";
 import type { FileMessage } from "../kubernetes/files/file-object.ts";
+import type { NamespaceSnapshot } from "../kubernetes/objects/snapshot.ts";
 import { formatPlace } from "../manifest/manifest.ts";
 import { deploymentName, type DeploymentSpec } from "../model/deployment/spec.ts";
-import { mountedSharedVolumesOf } from "../model/storage/volumes.ts";
 import type { Declared, Key, Resolved } from "./declared.ts";
 import type { ApplyOptions } from "./kind.ts";
 import type { SeveralWrites } from "./batch-writes.ts";
@@ -85,26 +85,26 @@ export async function refuseClaimRemoval(
   }
 }
 
-/** Precedes the writes of `specs`, so that the deletion of an unused claim spares a new volume of its name. */
-export function protectNewVolumes(client: MusterClient, specs: readonly DeploymentSpec[]): Promise<void> {
-  const users = specs.filter((spec) => !spec.template.document && mountedSharedVolumesOf(spec).length > 0);
-  return recordClaimData(
-    client,
-    users,
-    users.flatMap((spec) => mountedSharedVolumesOf(spec)),
-  );
-}
-
-/** Ties the claims without a workload, in the namespaces of these deployments, to their present data. */
-export async function recordClaimData(
+/**
+ * Precedes writes that may take workloads from claims. Returns the step after those writes, which ties each claim
+ * that has lost its last workload to its data. The deletion of a claim removes no other data.
+ */
+export async function prepareClaimRecords(
   client: MusterClient,
-  deployments: readonly Key[],
-  newVolumes: readonly string[] = [],
-): Promise<void> {
-  for (const namespace of new Set(deployments.map((key) => key.namespace))) {
+  namespaces: readonly string[],
+): Promise<() => Promise<void>> {
+  const snapshots: NamespaceSnapshot[] = [];
+  for (const namespace of new Set(namespaces)) {
     const documents = (await client.documents.list(namespace).catch(ignoreRefusal)) ?? [];
     if (!documents.some(({ name }) => name.startsWith("PersistentVolumeClaim."))) continue;
-    const { ClaimDeletion } = await import("../kubernetes/claims/deletion.ts");
-    await (await ClaimDeletion.open(client, namespace).catch(ignoreRefusal))?.recordIdleData(newVolumes);
+    const { readNamespace } = await import("../kubernetes/objects/snapshot.ts");
+    const before = await readNamespace(client, namespace, { skipsHelmReleases: true }).catch(ignoreRefusal);
+    if (before !== undefined) snapshots.push(before);
   }
+  return async () => {
+    for (const before of snapshots) {
+      const { ClaimDeletion } = await import("../kubernetes/claims/deletion.ts");
+      await (await ClaimDeletion.open(client, before.namespace).catch(ignoreRefusal))?.recordLeftData(before);
+    }
+  };
 }

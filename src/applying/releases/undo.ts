@@ -9,7 +9,7 @@ import { isAllowed } from "../../model/permissions/caller.ts";
 import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import { named } from "../batch-writes.ts";
 import type { Key } from "../declared.ts";
-import { reconcileNamespaces } from "../resolved.ts";
+import { prepareClaimRecords, reconcileNamespaces } from "../resolved.ts";
 import { changedObject, deploymentBefore, withSettings } from "./before.ts";
 import { withCurrentOutcome } from "./history.ts";
 import { undoneFields } from "./undo-fields.ts";
@@ -81,14 +81,16 @@ export async function undoRelease(
       failures.set(step, named(target, error));
     });
   };
+  const isKubernetes =
+    objects.length > 0 || deployments.some(({ view }) => view?.spec.template.document !== undefined);
+  const recordClaims = await prepareClaimRecords(client, isKubernetes ? [namespace] : []);
   for (const step of early) await attempt(step);
   if (failures.size === 0 && moves.length > 0) await moveHosts(client, moves, attempt);
   for (const step of late) await attempt(step);
   // A later step may have freed a port or a part of the quota.
   if (failures.size > 0) await waitForStops(client, deployments);
   for (const step of [...early, ...late].filter((one) => failures.has(one))) await attempt(step);
-  const isKubernetes =
-    objects.length > 0 || deployments.some(({ view }) => view?.spec.template.document !== undefined);
+  await recordClaims();
   const refusals = [
     ...failures.values(),
     ...(await reconcileNamespaces(client, isKubernetes ? [namespace] : [])),

@@ -1,4 +1,4 @@
-import { recordClaimData } from "../../applying/resolved.ts";
+import { prepareClaimRecords } from "../../applying/resolved.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { deletion } from "../../applying/deployments/writes.ts";
 import { writeEach } from "../../applying/batch-writes.ts";
@@ -92,9 +92,13 @@ export function registerDelete(program: Program, context: CliContext): void {
             "add --yes to confirm; their volumes are kept, and muster volume ls lists them",
           );
         const noteGitops = await prepareGitopsNotes(context, flags, client, all);
+        const recordClaims = await prepareClaimRecords(
+          client,
+          all.map(({ namespace }) => namespace),
+        );
         const { writes, ...rest } = await writeEach(all, (key) => deletion(client, key));
         await removeUnusedHistories(client, all);
-        await recordClaimData(client, all);
+        await recordClaims();
         await noteGitops(writes);
         await showWrites(context, client, writes, flags, rest);
         await noteRemainingSnapshots(
@@ -107,9 +111,10 @@ export function registerDelete(program: Program, context: CliContext): void {
       }
       const key = deploymentTarget(name, flags.namespace);
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
+      const recordClaims = await prepareClaimRecords(client, [key.namespace]);
       const response = await client.delete(key);
       await removeUnusedHistories(client, [key]);
-      await recordClaimData(client, [key]);
+      await recordClaims();
       await noteGitops([{ key, response }]);
       if (options.wait === true)
         await waitWithProgress(context, options.timeout, (wait) =>

@@ -36,7 +36,7 @@ const bindingSchema = v.object({
   deletedWith: v.optional(v.string()),
   /** The volume may be older than the claim, and no workload has named the claim yet. */
   isUnused: v.optional(v.literal(true)),
-  /** The only data that a deletion may remove (bound-data.ts). Set when the claim is deleted or has no workload. */
+  /** The only data that a deletion may remove (bound-data.ts). Set when a used claim is deleted or loses a workload. */
   identity: v.optional(v.string()),
   deletedAt: v.optional(v.string()),
   /** Only `whenScaled` has set `deletedAt`, so scaling up again cancels the deletion. */

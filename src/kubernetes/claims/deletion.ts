@@ -6,6 +6,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { snapshotKeyOf } from "../../client/snapshots-client.ts";
 import { waitForOperation } from "../../client/waiting/snapshot-operation.ts";
 import { defined } from "../../model/assert.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { dataVolumesOf } from "../../model/deployment/template.ts";
 import { viewProblem } from "../../model/permissions/confinement.ts";
 import { hasCode, ProblemError, ignoreRefusal } from "../../model/problems/problem.ts";
@@ -83,9 +84,9 @@ export class ClaimDeletion {
 
   async mark(claim: KubernetesObject, isScaledDown?: true): Promise<void> {
     const deletedAt = new Date(this.#context.nowMs).toISOString().replace(/\.\d+/, "");
-    const { identity } = bindingOf(claim);
     const isFixed =
-      identity !== undefined && (isDeleted(claim) || workloadsOf(claim, this.#snapshot).length === 0);
+      workloadsOf(claim, this.#snapshot).length === 0 ||
+      (isDeleted(claim) && bindingOf(claim).identity !== undefined);
     const bound = isFixed ? claim : await this.#withIdentity(claim);
     await putObject(
       this.#client,
@@ -94,39 +95,37 @@ export class ClaimDeletion {
     );
   }
 
-  /** Records which data the claims of a workload have, before that workload is deleted. */
-  async recordData(workload: string): Promise<void> {
-    for (const claim of objectsOf(this.#snapshot))
-      if (!isDeleted(claim) && workloadsOf(claim, this.#snapshot).some(({ name }) => name === workload))
-        await this.#storeIdentity(claim);
-  }
-
-  /** Records which data the claims without a workload have, so that no later volume of their names is deleted. */
-  async recordIdleData(newVolumes: readonly string[] = []): Promise<void> {
+  /** Records which data the claims of a workload have, before it is deleted or its `next` spec drops them. */
+  async recordData(workload: string, next?: DeploymentSpec): Promise<void> {
     for (const claim of objectsOf(this.#snapshot)) {
-      const { member, identity, isUnused, ...binding } = bindingOf(claim);
-      // An editor's write turns an operator's claim into that of an editor, so it needs a conflict of names.
-      const isAtRisk = identity === undefined && newVolumes.includes(volumeOf(claim.metadata.name, binding));
-      const { byEditor = false } = this.#snapshot.documents.get(documentKeyOf(keyOf(claim)).name) ?? {};
-      if (member || isUnused || isDeleted(claim) || !(this.#context.isOperator || byEditor || isAtRisk))
-        continue;
-      const isIdle = workloadsOf(claim, this.#snapshot).length === 0;
-      if (isIdle && identity === undefined) await this.#storeIdentity(claim);
-      if (!isIdle && identity !== undefined)
-        await putObject(this.#client, this.#snapshot, withBinding(claim, binding)).catch(ignoreRefusal);
+      const isKept =
+        next !== undefined && (bindingOf(claim).member !== undefined || mountsClaim(next, claim));
+      if (!isKept && workloadsOf(claim, this.#snapshot).some(({ name }) => name === workload))
+        await this.#storeIdentity(claim);
     }
   }
 
-  async #withIdentity(claim: KubernetesObject): Promise<KubernetesObject> {
+  /** Records which data the claims have that have lost their last workload since this command read `before`. */
+  async recordLeftData(before: NamespaceSnapshot): Promise<void> {
+    for (const claim of objectsOf(this.#snapshot))
+      if (workloadsOf(claim, this.#snapshot).length === 0) await this.#storeIdentity(claim, before);
+  }
+
+  async #withIdentity(claim: KubernetesObject, users = this.#snapshot): Promise<KubernetesObject> {
     const binding = bindingOf(claim);
     if (binding.hostVolumes !== undefined) return claim;
     const listing = await (this.#listing ??= listVolumes(this.#client, this.#snapshot.namespace));
-    return withBinding(claim, { ...binding, identity: identityOf(claim, this.#snapshot, listing) });
+    return withBinding(claim, { ...binding, identity: identityOf(claim, users, listing) });
   }
 
-  /** A refusal is no obstacle, because the deletion of a claim without an identity removes no data. */
-  async #storeIdentity(claim: KubernetesObject): Promise<void> {
-    await this.#withIdentity(claim)
+  /**
+   * Only a workload in `users` shows that the volume of the claim's name has the claim's data. A refusal is no
+   * obstacle, because the deletion of a claim without an identity removes no data.
+   */
+  async #storeIdentity(claim: KubernetesObject, users = this.#snapshot): Promise<void> {
+    if (workloadsOf(claim, users).length === 0) return;
+    if (isDeleted(claim) && bindingOf(claim).identity !== undefined) return;
+    await this.#withIdentity(claim, users)
       .then((bound) => putObject(this.#client, this.#snapshot, bound))
       .catch(ignoreRefusal);
   }
@@ -148,10 +147,8 @@ export class ClaimDeletion {
     const reasons: string[] = [];
     const untilMs = performance.now() + (waitsForPods ? stopWaitMs : 0);
     const marked = () => objectsOf(this.#snapshot).filter((one) => this.#isMarked(one));
-    await this.recordIdleData();
     // The data's machine was down at the time of the mark, or the mark was stored without an identity.
-    for (const claim of marked())
-      if (bindingOf(claim).identity === undefined) await this.#storeIdentity(claim);
+    for (const claim of marked()) await this.#storeIdentity(claim);
     for (const claim of marked()) {
       const { member, hostVolumes, isScaledDown, isUnused } = bindingOf(claim);
       const users = [...deployments.values()].filter(({ spec }) => !member && mountsClaim(spec, claim));
@@ -261,7 +258,7 @@ export class ClaimDeletion {
         });
     } else if (hasOtherData)
       throw obstacle(
-        `its volume has other data now; delete all claims of ${member.set}, or use muster volume rm`,
+        `its volume may have other data now; delete all claims of ${member.set}, or use muster volume rm`,
       );
     else if (!isRemoved || isAway)
       throw obstacle(

@@ -103,6 +103,7 @@ class FleetObjectStore implements ObjectStore {
         if (isReleasePending && !queue.isReleasePending) queue.requestRepair();
         for (const one of planned.documents) await this.#put(one, snapshot);
         if (workload !== undefined) {
+          await new ClaimDeletion(this.#client, snapshot, context).recordData(key.name, workload.spec);
           await writeHolders(this.#client, snapshot, planned);
           await writeDeployment(this.#client, workload);
           await deleteScaledClaims(this.#client, workload);
