@@ -301,9 +301,13 @@ describe("data stays", () => {
 
   test.each(["kubectl", "muster"])("if %s deletes a class with Retain before its claim", async (tool) => {
     await using _ = await startFleet();
-    await send(...(tool === "muster" ? [kept] : []), claim("storageClassName: kept"), user("db"));
+    // With kubectl, the class gets its policy after the claim's last reconciliation.
+    const first = tool === "muster" ? kept : { ...kept, reclaimPolicy: "Delete" };
+    await send(first, claim("storageClassName: kept"), user("db"));
     await write("db");
-    await (tool === "muster" ? muster("delete -f -", kept) : send(kept, "StorageClass/kept"));
+    await (tool === "muster"
+      ? muster("delete -f -", kept)
+      : send("StorageClass/kept", kept, "StorageClass/kept"));
     await send("Deployment/db", `${pvc}/data`);
     expect([await claimNames(), (await volumes()).length]).toEqual([[], 1]);
   });

@@ -25,6 +25,30 @@ import { hostVolumeOf, matchingVolume, readClusterObjects, volumeKind } from "./
 import { isVolumeOf, mountsClaim, objectsOf, readGenerations } from "./stored-claims.ts";
 import { claimsOfPod } from "./template-claims.ts";
 
+/** The classes that common distributions and clouds install, and that charts name without declaring them. */
+const builtInClasses: ReadonlySet<string> = new Set([
+  "standard", // kind, minikube, GKE
+  "standard-rwo", // GKE
+  "premium-rwo",
+  "local-path", // k3s
+  "hostpath", // Docker Desktop
+  "microk8s-hostpath",
+  "longhorn",
+  "gp2", // EKS
+  "gp3",
+  "gp2-csi", // OpenShift
+  "gp3-csi",
+  "standard-csi",
+  "default", // AKS
+  "managed-csi",
+  "managed-csi-premium",
+  "managed-premium",
+  "do-block-storage",
+  "hcloud-volumes",
+  "linode-block-storage",
+  "oci-bv",
+]);
+
 /** Serves one command, which may write to several namespaces. Without a client, the fleet counts as empty. */
 export class Binder {
   readonly #client: MusterClient | undefined;
@@ -126,7 +150,7 @@ export class Binder {
     });
   }
 
-  /** In Kubernetes, the pods would have waited for the volume. Here they have started without its files. */
+  /** Warns of a volume whose claim has already got an empty one from its class's provisioner. */
   async #lateVolumeWarnings(volumes: readonly KubernetesObject[]): Promise<readonly Diagnostic[]> {
     if (this.#client === undefined || !this.#context.isOperator || volumes.length === 0) return [];
     const warnings: Diagnostic[] = [];
@@ -167,8 +191,14 @@ export class Binder {
     if (await this.#hasVolume(claim)) return undefined;
     if (!isTrusted)
       return `${formatKey(key)} asks for a PersistentVolume, which gives access to the host: an operator must create the claim and its workloads`;
-    if (volume === undefined)
-      return `no free PersistentVolume has the name, labels, class, size and access modes that ${formatKey(key)} asks for: apply one and then repeat this command, or remove storageClassName, volumeName and selector to get an empty volume`;
+    if (volume === undefined) {
+      const name = storageClassOf(claim);
+      const remedy =
+        name !== "" && isEmpty({ volumeName, selector })
+          ? `remove storageClassName, or apply a StorageClass ${name} with a provisioner`
+          : "remove storageClassName, volumeName and selector";
+      return `no free PersistentVolume has the name, labels, class, size and access modes that ${formatKey(key)} asks for: apply one and then repeat this command; to get an empty volume instead, ${remedy}`;
+    }
     const [down] = this.#volumes?.unreachable ?? [];
     if (down !== undefined && isEmpty(specOf(volume)["claimRef"]))
       return `${formatKey(key)} may have data on ${down}, which does not respond: wait for that machine, or name the claim in the claimRef of ${formatKey(keyOf(volume))}`;
@@ -188,8 +218,7 @@ export class Binder {
     const found = [...this.#context.clusterObjects, ...stored].find(
       ({ kind, metadata }) => kind === "StorageClass" && metadata.name === name,
     );
-    // Kubernetes' documentation uses these names for such classes.
-    if (found === undefined) return name === "manual" || name === "local-storage";
+    if (found === undefined) return !builtInClasses.has(name);
     return found["provisioner"] === "kubernetes.io/no-provisioner";
   }
 

@@ -107,6 +107,8 @@ test.each([
   ["manual", "claim"],
   ["''", "workload"],
   ["disks", "claim"],
+  ["custom", "claim"],
+  ["custom", "workload"],
 ])("a volume of the class %s that comes last is bound by a second apply (%s first)", async (name, first) => {
   const data = claim(`storageClassName: ${name}`);
   const disk = object(
@@ -124,6 +126,30 @@ test.each([
   await store.close();
   expect(errors).toEqual([expect.stringContaining("no free PersistentVolume")]);
   expect(await mount()).toMatchObject({ source: "/srv/photos" });
+});
+
+test.each(["standard", "local-path", "gp3"])(
+  "a claim of the default class %s gets a volume",
+  async (name) => {
+    await send(client, claim(`storageClassName: ${name}`), web());
+    expect(await mount()).toMatchObject({ volume: "data" });
+  },
+);
+
+test("a claim of an unknown class needs its StorageClass only for its first volume", async () => {
+  const [data, fast] = [claim("storageClassName: fast"), object("StorageClass", "fast", "provisioner: any")];
+  await expect(send(client, data, web())).rejects.toThrow("apply a StorageClass fast");
+  await send(client, fast, data, web());
+  await waitFor("the volume", async () =>
+    (await client.allVolumes()).nodes.some(({ volumes }) => volumes.length > 0),
+  );
+  const store = openObjectStore(client, console.error);
+  await store.delete(keyOf(fast));
+  await store.close();
+  await send(client, data, web());
+  await client.delete(await spec());
+  await send(client, data, web());
+  expect(await mount()).toMatchObject({ volume: "data" });
 });
 
 test("a claim that has data keeps it when a matching volume appears", async () => {
