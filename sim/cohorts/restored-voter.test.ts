@@ -138,6 +138,31 @@ test.each([false, true])(
   },
 );
 
+test("a discarded change is reported after its machine has reached no leader for a quarter of an hour", async () => {
+  await using fleet = await started(3);
+  const { world } = fleet;
+  await put(world, world.node(1), "first");
+  const [restored, absent, lagging] = leaderFirst(world);
+  const restore = snapshot(world, restored);
+  world.powerOff(lagging);
+  await put(world, restored, "a");
+  restore();
+  world.powerOff(absent);
+  await Promise.all([restored, lagging].map(async (node) => world.startAgent(node)));
+  await put(world, restored, "b");
+  await world.startAgent(absent);
+  const hasLostChange = (): boolean =>
+    absent.agent?.cohorts().some(({ state }) => state && keysIn(state).includes("a")) === true;
+  expect(hasLostChange()).toBe(true);
+  while (hasLostChange()) await world.run(0.1);
+  isolate(world, absent);
+  await world.run(900_000);
+  expect(conflictsIn(defined(restored.agent?.cohorts()[0]?.state, "a state"))).toEqual([]);
+  world.net.healAll();
+  const state = await agreed(fleet, (one) => conflictsIn(one).length > 0);
+  expect(conflictsIn(state)).toEqual([expect.stringContaining("1 acknowledged change may be lost")]);
+});
+
 test("a learner mixes no logs when its restored sole voter repeats an election and then writes", async () => {
   await using fleet = await started(2);
   const { world } = fleet;
