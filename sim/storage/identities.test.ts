@@ -8,6 +8,7 @@ import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { isFinished, type DataRef, type SnapshotOperation } from "../../src/model/storage/snapshot.ts";
 import type { VolumeView } from "../../src/model/views.ts";
+import { migrate } from "../../src/migrations/migrate.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
 import type { SimulatedNode } from "../world/world.ts";
@@ -207,6 +208,64 @@ test("a node without a record waits for the volumes of the replicas that were ru
   await reboot(fleet, ({ volumes }) => volumes.remove(deployment, "data"));
   await fleet.shows("the data of volume data is missing");
 });
+
+/** Stops the deployment, and upgrades its machine from a release without a record, with its disk unmounted. */
+async function upgradeStopped(fleet: OneVolume, spec: DeploymentSpec) {
+  await fleet.write("first");
+  const node = fleet.primary;
+  const stored = defined((await node.volumes.list())[0], "the volume");
+  const files = defined(node.volumes.files(stored.owner.deployment, stored.volume), "the files");
+  await fleet.declare({ ...spec, replicas: 0 });
+  await fleet.world.run(20_000);
+  const store = defined(node.store, "the store");
+  await fleet.world.settle(store.commit([{ kind: "delete", table: "node", key: "volumes" }]), 1_000);
+  await fleet.world.settle(migrate(store), 1_000);
+  fleet.world.powerOff(node);
+  await node.volumes.remove(stored.owner.deployment, stored.volume);
+  await fleet.world.startAgent(node);
+  // The protection outlasts the first start.
+  fleet.world.killAgent(node);
+  await fleet.world.startAgent(node);
+  await fleet.world.run(20_000);
+  await fleet.declare(spec);
+  await fleet.shows("is missing; mount its disk");
+  expect(fleet.replica).toBeUndefined();
+  return { node, mount: () => node.volumes.put(stored, files, [], 0) };
+}
+
+const plainKinds = [
+  ["own", plainSpec()],
+  ["per-replica", plainSpec([{ ...data, perReplica: true }])],
+  ["shared", sharedSpec],
+] as const;
+
+test.each(plainKinds)(
+  "an upgraded node waits for the %s volume of a stopped replica",
+  async (_kind, spec) => {
+    await using fleet = await OneVolume.start(spec);
+    const { node, mount } = await upgradeStopped(fleet, spec);
+    mount();
+    await runs(fleet);
+    expect(
+      [...(await node.volumes.list())].map(({ owner, volume }) => [
+        ...(node.volumes.files(owner.deployment, volume)?.keys() ?? []),
+      ]),
+    ).toEqual([["first"]]);
+  },
+);
+
+test.each(plainKinds)(
+  "an upgraded node creates an abandoned %s volume, and a new one",
+  async (_kind, spec) => {
+    await using fleet = await OneVolume.start(spec);
+    const { node } = await upgradeStopped(fleet, spec);
+    await fleet.request((agent, options) => agent.deployments.forgetData(key, node.name, options));
+    const place = { on: [`node=${node.name}`] };
+    await fleet.apply({ ...spec, place });
+    await fleet.apply({ ...plainSpec([{ ...data, volume: "other" }]), place });
+    expect((await rows(fleet)).map(({ missing }) => missing)).toEqual([undefined, undefined]);
+  },
+);
 
 test("data that was abandoned while its machine was down keeps no replica waiting there", async () => {
   await using fleet = await OneVolume.start(plainSpec());

@@ -69,9 +69,15 @@ test("rows of the current shape and damaged rows are not written", async () => {
       [`namespaces:${key}:shop`]: encode({ kind: "namespaces", key, entries: [shop], serial: 7 }),
       damaged,
     },
-    node: { "known-namespaces": encode([shop]) },
+    node: { "known-namespaces": encode([shop]), volumes: encode([]) },
     promises: { one: encode({ kind: "promise", message: "short" }), damaged },
   });
   await migrate(store);
   expect(commits).toMatchObject([[{ table: "format" }]]);
+});
+
+test("a database without a record of volumes is marked, unless it is new", async () => {
+  const [old, fresh] = [databaseOf({ members: { one: encode({}) } }), databaseOf({})];
+  for (const { store } of [old, fresh]) await migrate(store);
+  expect([old.read("node", "examined-volume-owners"), fresh.rows("node")]).toEqual([[], {}]);
 });

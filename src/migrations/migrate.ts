@@ -10,11 +10,13 @@ import { rewriteDirectoryRows } from "./directory-rows.ts";
 import { shortenErrors } from "./long-errors.ts";
 import type { Migration, Rows } from "./migration.ts";
 import { rewriteNamespacePairs } from "./namespace-pairs.ts";
+import { markUnrecordedVolumes } from "./unrecorded-volumes.ts";
 
 /** Oldest first. A migration gets the rows that the previous migration of its table has returned. */
 const migrations: readonly Migration[] = [
   { format: 6, table: "directory", rewrite: rewriteDirectoryRows },
   { format: 6, table: "node", rewrite: rewriteNamespacePairs },
+  { format: 6, table: "node", rewrite: markUnrecordedVolumes },
   { format: 6, table: "promises", rewrite: shortenErrors },
 ];
 
@@ -25,7 +27,7 @@ const migrations: readonly Migration[] = [
 export async function migrate(store: Pick<Store, "get" | "scan" | "commit">): Promise<void> {
   const found = formatIn(await store.get("format", ""));
   if (found >= currentFormat) return;
-  const due = migrations.filter(({ format }) => format > found);
+  const due = (await isNew(store)) ? [] : migrations.filter(({ format }) => format > found);
   const writes: StoreWrite[] = [];
   for (const [table, steps] of Map.groupBy(due, (one) => one.table)) {
     const before: Rows = new Map((await store.scan(table)).map(({ key, value }) => [key, value]));
@@ -35,4 +37,11 @@ export async function migrate(store: Pick<Store, "get" | "scan" | "commit">): Pr
       if (!Bun.deepEquals(value, before.get(key))) writes.push({ kind: "put", table, key, value });
   }
   await store.commit([...writes, formatWrite(currentFormat)]);
+}
+
+/** The database of a node that has been in a fleet has rows in at least one of these tables. */
+async function isNew(store: Pick<Store, "scan">): Promise<boolean> {
+  for (const table of ["node", "members", "promises", "directory"] as const)
+    if ((await store.scan(table)).length > 0) return false;
+  return true;
 }

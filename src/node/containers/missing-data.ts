@@ -7,6 +7,7 @@ import { localVolumeMountsOf, needsMounter, type VolumeMount } from "../../model
 import type { NodeId } from "../../model/ids.ts";
 import type { OwnedVolume } from "../../ports/volume-copier.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
+import type { UnrecordedVolumes } from "./unrecorded-volumes.ts";
 import type { VolumeIdentities } from "./volume-identities.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
@@ -15,6 +16,7 @@ import type { VolumeMounter } from "../promises/mounts/volume-mounter.ts";
 
 export interface MissingDataPorts {
   readonly identities: VolumeIdentities;
+  readonly unrecordedVolumes: UnrecordedVolumes;
   readonly volumes: Pick<VolumeStore, "directoryKeys">;
   readonly dataPlaces: Pick<DataLocations, "ofReplica">;
   readonly volumeLocations: Pick<VolumeLocations, "of">;
@@ -29,9 +31,10 @@ export class MissingData implements VolumeMounter {
     this.#self = self;
   }
 
-  /** Without a stored record, only the replicas that were running show which volumes existed. */
+  /** Without a stored record, the replicas that were running show which volumes existed. */
   async inherit(running: readonly PromiseTerms[]): Promise<void> {
     const { identities, volumes } = this.#ports;
+    await this.#ports.unrecordedVolumes.start();
     if (!identities.isFirstRun) return;
     const existing = await volumes.directoryKeys();
     for (const terms of running)
@@ -42,6 +45,8 @@ export class MissingData implements VolumeMounter {
   }
 
   async mount(terms: PromiseTerms): Promise<void> {
+    const durable = plainMountsOf(terms).filter(({ cache }) => cache !== true);
+    await this.#ports.unrecordedVolumes.examine(terms, durable);
     for (const mount of plainMountsOf(terms)) {
       await this.#ports.identities.declare(placeOfVolume(terms, mount), {
         isCache: mount.cache === true,

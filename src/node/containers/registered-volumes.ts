@@ -19,6 +19,7 @@ import { VolumeLocations, type VolumeLocationsPorts } from "../fleet/directory/v
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import { volumeKey } from "../../core/moving/move-records.ts";
 import { recordingCopier } from "./recording-copier.ts";
+import { UnrecordedVolumes } from "./unrecorded-volumes.ts";
 import { VolumeIdentities, type VolumeIdentitiesPorts } from "./volume-identities.ts";
 
 export interface DataPorts
@@ -40,6 +41,7 @@ export function openData(
 ): {
   readonly volumes: RegisteredVolumes;
   readonly identities: VolumeIdentities;
+  readonly unrecordedVolumes: UnrecordedVolumes;
   readonly copier: VolumeCopier;
   readonly dataPlaces: DataLocations;
   readonly volumeLocations: VolumeLocations;
@@ -57,7 +59,11 @@ export function openData(
     locations: volumeLocations,
   };
   const [volumes, copier] = [new RegisteredVolumes(parts, self), recordingCopier(ports.copier, identities)];
-  return { dataPlaces, volumeLocations, imageOwners, identities, volumes, copier };
+  const unrecordedVolumes = new UnrecordedVolumes(
+    { ...ports, identities, dataPlaces, volumeLocations },
+    self,
+  );
+  return { dataPlaces, volumeLocations, imageOwners, identities, unrecordedVolumes, volumes, copier };
 }
 
 interface RegisteredVolumesPorts {
