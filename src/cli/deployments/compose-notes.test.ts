@@ -25,44 +25,6 @@ async function notes(words: string): Promise<string> {
   return errors;
 }
 
-const unapplied = "shop/web: this command uses the deployed version, which differs from the Compose project";
-
-test.each(["restart web", "restart web/0", "restart --all", "run --from web --entrypoint exit -- 0"])(
-  "%s reports an edit of a read-only file or a secret that is not applied",
-  async (command) => {
-    await Promise.all([write("app.conf", "one"), write("token", "first-token")]);
-    await project(
-      "web: { image: web, volumes: ['./app.conf:/app.conf:ro', files:/data], secrets: [token] }",
-      "secrets: { token: { file: token } }\nvolumes: { files: }",
-    );
-    await notes("apply --wait");
-    expect(await notes(command)).not.toContain(unapplied);
-    for (const [file, text] of [
-      ["app.conf", "two"],
-      ["token", "second-token"],
-    ] as const) {
-      await write(file, text);
-      const printed = await notes(command);
-      expect(printed).toContain(unapplied);
-      expect(printed).not.toContain("-token");
-      expect(await notes("apply --wait")).toContain("an edited file replaces the containers");
-    }
-  },
-);
-
-test("a one-off run names the edited fields, and ignores another project's file and a broken file", async () => {
-  await project("web: { image: web }");
-  await notes("apply --wait");
-  await project("web: { image: web:2, environment: { KEY: hidden } }");
-  expect(await notes("run --from web --entrypoint exit -- 0")).toContain(
-    "in this folder (image, env.KEY); an edit takes",
-  );
-  await write("compose.yaml", "name: blog\nservices: { web: { image: web:2 } }");
-  expect(await notes("run --from web --entrypoint exit -- 0")).toBe("");
-  await write("compose.yaml", "services: {");
-  expect(await notes("run --from web --entrypoint exit -- 0")).toBe("");
-});
-
 test("stop and restart say that containers are replaced, and that a stopped service stays stopped", async () => {
   await project("web: { image: web }");
   await notes("apply --wait");
@@ -169,7 +131,7 @@ test.each([
       );
     await withKey("files");
     await notes("apply --wait");
-    expect(await notes("restart web --wait")).not.toContain(unapplied);
+    await notes("run --from web --manifest");
     await withKey("other");
     expect((await muster("apply")).errors).toContain(
       "shop/other would start empty, without the data of files",

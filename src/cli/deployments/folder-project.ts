@@ -18,10 +18,21 @@ interface DeployedProject {
 
 /** Returns the project's name as a namespace. The files need not be valid otherwise. */
 export function folderProject({ env }: CliContext): string | undefined {
+  return nameOfFiles(env, (text) => text);
+}
+
+/** Like `folderProject`, but also for files with syntax errors, of which only the line with `name` counts. */
+export function folderApplication(context: CliContext): string | undefined {
+  const nameLine = (text: Uint8Array): Uint8Array =>
+    Buffer.from(`${/^name:.*/m.exec(new TextDecoder().decode(text))?.[0] ?? ""}\nservices: {}`);
+  return folderProject(context) ?? nameOfFiles(context.env, nameLine);
+}
+
+function nameOfFiles(env: CliContext["env"], partOf: (text: Uint8Array) => Uint8Array): string | undefined {
   const host = diskHost(env);
   const files = findFiles(host).flatMap((name) => {
     const read = host.read(resolve(name));
-    return read.ok ? { name, text: read.value } : [];
+    return read.ok ? { name, text: partOf(read.value) } : [];
   });
   const name = files.length === 0 ? undefined : readProjectName(files, host);
   return name === undefined ? undefined : labelOf(name);

@@ -21,7 +21,8 @@ import { connect, show, type AgentFlags, type Program } from "../root.ts";
 import { replicaTarget, type Target } from "../terminal/target.ts";
 import { waitUntilRestarted } from "../../client/waiting/wait.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-flag.ts";
-import { hasRunningService, unappliedEditNotes } from "./compose-notes.ts";
+import { hasRunningService } from "./compose-notes.ts";
+import { refuseEditedFiles } from "./project-edits.ts";
 import { printNotes } from "../volumes/snapshots/progress.ts";
 import { pullOption } from "./apply/file-flags.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
@@ -80,22 +81,22 @@ async function restartNamespace(
         `note: ${name} has completed and was skipped; muster restart ${name} runs it again\n`,
       );
   const others = all.filter((view) => !ended.includes(view));
-  await noteRestart(context, client, flags, others);
+  await checkRestart(context, client, flags, others);
   const tagsOf = await tagsOfRestarts(client, others, flags);
   const { writes, ...rest } = await writeEach(others, (view) => restarted(client, view, tagsOf(view)));
   await showWrites(context, client, writes, flags, rest);
 }
 
-/** Prints the notes about the deployments of a restart. */
-async function noteRestart(
+/** Refuses a restart that would ignore an edited file, and prints the notes about its deployments. */
+async function checkRestart(
   context: CliContext,
   client: MusterClient,
   flags: RestartFlags,
   views: readonly DeploymentView[],
 ): Promise<void> {
+  await refuseEditedFiles(context, client, views);
   if (flags.json === true) return;
   await printNotes(context, flags, [
-    ...(await unappliedEditNotes(context, client, views)),
     ...(hasRunningService(views)
       ? ["a restart creates new containers, so files outside volumes are lost"]
       : []),
@@ -115,8 +116,8 @@ async function restartOne(
   const client = connect(flags, context);
   const view = await client.inspect(key);
   const before = view.replicas.find((one) => one.replica === replica)?.restarts ?? 0;
+  await checkRestart(context, client, flags, [view]);
   await client.restartReplica(key, replica, flags.container);
-  await noteRestart(context, client, flags, [view]);
   if (flags.wait === true)
     await waitWithProgress(context, flags.timeout, (options) =>
       waitUntilRestarted(client, key, { replica, before }, options),
@@ -130,7 +131,7 @@ async function restartOne(
 async function restartAll(context: CliContext, key: Target["key"], flags: RestartFlags): Promise<void> {
   const client = connect(flags, context);
   const view = await client.inspect(key).catch(ignoreRefusal);
-  await noteRestart(context, client, flags, view === undefined ? [] : [view]);
+  await checkRestart(context, client, flags, view === undefined ? [] : [view]);
   const tags = await tagsOfRestart(client, key, flags);
   await showWrites(context, client, [await restarted(client, key, tags)], flags);
 }

@@ -7,6 +7,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import { listedNamespace } from "./folder-project.ts";
+import { refuseEditedJob } from "./project-edits.ts";
 import { noteUnknown } from "./status/incomplete-list-note.ts";
 import { formatAge, formatRunTime } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -65,6 +66,7 @@ export function registerRuns(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const key = deploymentTarget(name, flags.namespace);
+      await refuseEditedJob(context, client, await client.inspect(key));
       const response = await client.beginRun(key);
       const number = defined(response.run, "the number of the run");
       const about = `${deploymentName(key)}: run ${number}`;

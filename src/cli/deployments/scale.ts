@@ -5,6 +5,9 @@ import { flag } from "../terminal/flags.ts";
 import { connect, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
+import { refuseEditedFiles } from "./project-edits.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { showWrites, waitTimeoutMsDefault } from "./writes.ts";
 
 export function registerScale(program: Program, context: CliContext): void {
@@ -18,6 +21,9 @@ export function registerScale(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const key = deploymentTarget(name, flags.namespace);
+      // This is Compose's `start`, which uses edited files.
+      const view = replicas === 0 ? undefined : await client.inspect(key).catch(ignoreRefusal);
+      if (view !== undefined && isStopped(view.spec)) await refuseEditedFiles(context, client, [view]);
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
       const response = await client.scale(key, replicas);
       await noteGitops([{ key, response }]);

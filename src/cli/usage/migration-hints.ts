@@ -245,6 +245,7 @@ export const otherOptions: ReadonlyMap<string, string> = new Map([
   ["run -a", "omit the flag, and use muster attach NAME or muster logs NAME -f"],
   ["run --attach", "omit the flag, and use muster attach NAME or muster logs NAME -f"],
   ["run --cidfile", "omit the flag: a deployment is identified by its name"],
+  ["run -f", "COMPOSE_FILE=FILE muster run --from SERVICE -n PROJECT -- COMMAND"],
   ["run -q", "omit the flag: run prints no pull progress"],
   ["run --quiet", "omit the flag: run prints no pull progress"],
   ["run --restart no", "--restart never"],

@@ -18,9 +18,9 @@ const copied =
   "read-only files and secrets are copied into the spec, so that the service runs on any machine";
 export const editReplaces = difference(copied, "an edited file replaces the containers");
 
-export const usesDeployed = difference(
+export const needsApply = difference(
   "only apply deploys a file, so that each change is a release that can be undone",
-  "this command uses the deployed version, which differs from the Compose project in this folder",
+  "this command cannot use that edit",
 );
 export const startApplies = difference("apply, the equivalent of start, always reads the file");
 export const staysStopped = difference(
@@ -33,7 +33,7 @@ export const dependencyStaysStopped = difference(
 );
 export const needsDeployment = difference(
   "a one-off run gets its secrets and volumes from a deployment",
-  "--from does not read the Compose file",
+  "and --from needs one",
 );
 
 export const staysExited = difference(

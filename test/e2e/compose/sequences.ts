@@ -97,7 +97,7 @@ export const sequences: readonly Sequence[] = [
   row("restart after an edited variable", shop,
     up(), editMode, run("restart web", { "web $MODE": "one" }, but.restartReplaces(newWeb))),
   row("restart after an edited read-only file", files.withConfig("ro"),
-    up(), edit("one", "two", "app.conf"), run("restart web", {}, but.usesDeployed({ ...newWeb, "web /conf/app.conf": "one" }))),
+    up(), edit("one", "two", "app.conf"), run("restart web", {}, but.needsApply({ exit: "failure", "web /conf/app.conf": "one" }))),
 
   // Scaling, exec and one-off runs.
   row("scale, and up", shop, up(), run("up -d --scale web=3", { "web/2 container": "new" }), up({ "web/1 container": undefined })),
@@ -111,7 +111,7 @@ export const sequences: readonly Sequence[] = [
     up(), run("run --rm db save /data order", empty, but.sharesAnonymous(saved))),
   row("run with a stopped dependency", shop, up(), stop(), run("run --rm web true", {}, but.dependencyStaysStopped(noDb))),
   row("run after an edited image tag", project({ web: "" }),
-    up(), edit("app:1", "app:2"), run("run --rm web version", { output: "2" }, but.usesDeployed({ output: "1" }))),
+    up(), edit("app:1", "app:2"), run("run --rm web version", { output: "2" })),
   row("run of a service in a profile", files.withProfile,
     up(), run("run --rm debug version", { output: "1" }, but.needsDeployment({ exit: "125", output: "" }))),
 

@@ -6,6 +6,8 @@ import { imageAsWritten } from "../../../model/images/own-image.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { localVolumeMountsOf, mainContainer } from "../../../model/deployment/template.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import { visibleContent } from "../../../model/container/secret-file.ts";
 import { oneOffFrom, randomRunName } from "../../../client/one-off/source-spec.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { deploymentFields } from "../../../manifest/tables/deployment-fields.ts";
@@ -21,6 +23,8 @@ import { escapeReferences } from "../../../model/container/expansion.ts";
 interface FromLine extends Omit<RunLine, "image"> {
   readonly from: string;
   readonly container: string | undefined;
+  /** Returns the source with the edits of its project. */
+  readonly edited: (view: DeploymentView) => Promise<DeploymentView>;
 }
 
 export interface OneOffRun {
@@ -70,7 +74,7 @@ async function specFromDeployment(
   signal: AbortSignal,
 ): Promise<OneOffRun> {
   const { key, replica } = replicaTarget(line.from, line.namespace);
-  const view = await client.inspect(key);
+  const view = await line.edited(await client.inspect(key));
   const { missing } = view.spec.template;
   if (missing !== undefined && view.spec.replicas === 0)
     throw usageFailure(
@@ -126,8 +130,16 @@ async function specFromDeployment(
     },
     key.namespace,
   );
+  // A manifest omits the secrets that are not sealed, which are those from the project's folder.
+  const unsealed = chosen.files.filter(
+    (file) => !taken.has(file.path) && visibleContent(file) !== file.content,
+  );
   // Keep the source container's name, because the agent finds the source's secret files by container name.
-  const named = spec.template.containers.map((one) => ({ ...one, name: chosen.name }));
+  const named = spec.template.containers.map((one) => ({
+    ...one,
+    name: chosen.name,
+    files: one.files.map((file) => unsealed.find(({ path }) => path === file.path) ?? file),
+  }));
   const shouldPull = flags["pull"] === "always";
   return {
     spec: { ...spec, template: { ...spec.template, containers: named } },

@@ -9,6 +9,8 @@ import { connect, show, type Program } from "../../root.ts";
 import { explicitlyTypedIn, ownFlags, runCommand, typedIn } from "./flags.ts";
 import { specOfRun } from "./flags-to-spec.ts";
 import { oneOffNotes } from "../compose-notes.ts";
+import { editedSource } from "../project-edits.ts";
+import type { DeploymentView } from "../../../model/views.ts";
 import { replicaTarget } from "../../terminal/target.ts";
 import { printNotes } from "../../volumes/snapshots/progress.ts";
 import { showWrites } from "../writes.ts";
@@ -39,10 +41,11 @@ export function registerRun(program: Program, context: CliContext): void {
           "omit the flag",
         );
       const positionals = image === undefined ? args : [image, ...args];
+      const edited = (view: DeploymentView) => editedSource(context, connect(flags, context), view, note);
       const origin =
         from === undefined
           ? { image: imageOf(image), command: args }
-          : { from, container, command: positionals };
+          : { from, container, command: positionals, edited };
       const line = { ...origin, namespace: flags.namespace, typed: explicitlyTypedIn(command), note };
       // There is no timeout by default, because a pull can take long and the user sees its progress.
       const timeoutMs = command.getOptionValueSource("timeout") === "default" ? Infinity : timeout;
