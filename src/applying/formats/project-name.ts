@@ -5,7 +5,7 @@
 import type { MusterClient } from "../../client/muster-client.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import type { Composed } from "../../manifest/compose/compose.ts";
-import { differences } from "../../manifest/differences.ts";
+import { differences, secretPlaceholder } from "../../manifest/differences.ts";
 import type { Fault } from "../../manifest/yaml/source.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import { allKnown, isKnown } from "../../model/deployment/listed-deployment.ts";
@@ -58,14 +58,19 @@ export async function checkProjectName(
   for (const path of pathsOnlyIn(own, followed.value))
     if (deployed.some((spec) => mounts(spec, path))) uses.push({ field: path, value: "unclear" });
   const find = (value: Use["value"]) => uses.find((use) => use.value === value);
-  const conflict = find("own") ?? (find("namespace") ? undefined : find("unclear"));
+  const conflict = find("own") ?? (find("namespace") ? undefined : (find("unclear") ?? find("sealed")));
   // A checkout has no environment.
   const once = names.manager
     ? `${names.namespace} in place of the variable`
     : `${variable}=${names.namespace} set`;
+  const keeping = `to keep its data, write ${names.own} in place of the variable`;
+  if (conflict?.value === "sealed")
+    return refuse(
+      `is ${names.namespace}, but the edited ${conflict.field} is encrypted, and may be deployed with ${names.own}: in that case, ${keeping}; otherwise apply once with ${once}`,
+    );
   if (conflict !== undefined)
     return refuse(
-      `is ${names.namespace}, but the project is deployed with ${names.own} in ${conflict.field}: to keep its data, write ${names.own} in place of the variable; to switch, move the data, and apply once with ${once}`,
+      `is ${names.namespace}, but the project is deployed with ${names.own} in ${conflict.field}: ${keeping}; to switch, move the data, and apply once with ${once}`,
     );
   return deployed.some(({ name }) => services.has(name))
     ? followed
@@ -75,8 +80,11 @@ export async function checkProjectName(
 /** A deployed field, and the value of the variable that it has. */
 interface Use {
   readonly field: string;
-  /** An `unclear` field contains the project's own name, but the name need not come from the variable. */
-  readonly value: "own" | "namespace" | "unclear";
+  /**
+   * An `unclear` field contains the project's own name, but the name need not come from the variable. A `sealed`
+   * field is encrypted, and equals neither reading.
+   */
+  readonly value: "own" | "namespace" | "unclear" | "sealed";
 }
 
 function usesIn(current: DeploymentSpec, own: DeploymentSpec, followed: DeploymentSpec, names: Names): Use[] {
@@ -88,7 +96,9 @@ function usesIn(current: DeploymentSpec, own: DeploymentSpec, followed: Deployme
   const count = (text = ""): number =>
     (names.namespace.includes(names.own) ? text.replaceAll(names.namespace, " ") : text).split(names.own)
       .length;
+  const isInSecret = dependent.some(({ after }) => after === secretPlaceholder);
   return [
+    ...changes.flatMap(({ path, before }) => (isInSecret && before === secretPlaceholder ? use(path, "sealed") : [])),
     ...dependent.flatMap(({ path, before, after }) => {
       // A field that only one of the readings has proves nothing by being absent.
       if (after !== undefined && !changes.some((one) => one.path === path)) return use(path, "namespace");

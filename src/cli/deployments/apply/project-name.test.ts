@@ -109,6 +109,24 @@ test("a project that follows -n does not return to its own name when another fie
   expect(await specOf("staging/db")).toContain("data/staging");
 });
 
+const withConfig = (text: string, key = "url"): string =>
+  `configs: [${key}]}\nconfigs: {${key}: {content: "db/${variable}?${text}"}`;
+
+test.each(["url", "renamed"])("an edit of the only use, the config %s, does not hide the own name", async (key) => {
+  await deployAsBefore(withConfig("a"), "staging");
+  write(withConfig("b", key));
+  await expectRefused("staging");
+  await muster("apply -n staging", { COMPOSE_PROJECT_NAME: "staging" });
+  expect(await muster("apply -n staging")).toMatchObject({ code: 0 });
+});
+
+test("a config with the variable can be edited if another field shows the deployed value", async () => {
+  for (const text of ["a", "b"]) {
+    write(`environment: {APP: "${variable}"}, ${withConfig(text)}`);
+    expect(await muster("apply -n staging")).toMatchObject({ code: 0 });
+  }
+});
+
 test("an error that only the namespace causes names the project's own name as the way out", async () => {
   writeFileSync(join(node.directory, "shop.env"), "A=b");
   await deployAsBefore(`env_file: "${variable}.env"`, "staging");
