@@ -8,6 +8,7 @@ import { singleContainer } from "../../src/model/deployment/template.ts";
 import { errorMessage } from "../../src/model/error-message.ts";
 import { loadsPerTag } from "../../src/node/images/loaded/load-index.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
+import type { ImageUse } from "../../src/ports/image-store.ts";
 import { seeds } from "../../test/rounds.ts";
 import { pushBuild } from "../workloads/moving-tags.ts";
 import { lanLink, World, type Doubles, type SimulatedNode } from "../world/world.ts";
@@ -15,6 +16,8 @@ import { lanLink, World, type Doubles, type SimulatedNode } from "../world/world
 const key = { namespace: "default", name: "web" };
 let world: World;
 let requests = 0;
+/** The images in use, by node name. */
+const uses = new Map<string, () => ImageUse>();
 afterEach(async () => {
   await world.close();
   expect(world.failures).toEqual([]);
@@ -33,6 +36,16 @@ async function fleet(
     runtimeFailures: 0,
     log: logDefaults,
     recoverAfterMs: 3_000,
+    doubles: {
+      images(store, { name }) {
+        const protect = store.protect.bind(store);
+        store.protect = (use) => {
+          uses.set(name, use);
+          protect(use);
+        };
+        return store;
+      },
+    },
   });
   pushBuild(world, "web", 0);
   for (const node of world.nodes) prepare(node);
@@ -398,6 +411,71 @@ test("a tag in use cannot be removed, and a pull switches its next version to th
   expect(await builds()).toBe("1111");
   await restart();
   expect(await builds()).toBe("0000");
+});
+
+/** Returns whether a node keeps the build even on a full disk, which ignores `ImageUse.kept`. */
+function survivesFullDisk(build: number): boolean {
+  return having(build).some((node) => {
+    const { digest } = defined(
+      node.images.values().find(({ config }) => config.env.includes(`BUILD=${build}`)),
+      "the image",
+    );
+    const use = defined(uses.get(node.name), "the images in use")();
+    return [...use.references].some((reference) => reference.endsWith(digest));
+  });
+}
+
+test("after a pull of its tag, a load that an undo needs survives a full disk and a prune", async () => {
+  await fleet(7);
+  await load(world.node(1), 1);
+  await declare(1);
+  expect(await builds()).toBe("1");
+  await done(Array.fromAsync(agent().images.pull("web", { pull: "always" })));
+  await restart();
+  expect(await builds()).toBe("0");
+  expect(survivesFullDisk(1)).toBeTrue();
+  await load(world.node(1), 2);
+  await load(world.node(1), 3);
+  await declare(0, {}, { name: "other" });
+  await done(agent().images.prune({ all: false, loaded: true }));
+  expect(namesOf(having(2))).toEqual([]);
+  await undo();
+  expect(await builds()).toBe("1");
+});
+
+test("holders keep a replaced or withdrawn load, which a release may need, until it is pruned for the fleet", async () => {
+  await fleet(4);
+  await load(world.node(1), 1);
+  await load(world.node(1), 2);
+  await done(Array.fromAsync(agent().images.pull("web", { pull: "always" })));
+  await world.run(3_000);
+  await pruneAll();
+  expect([survivesFullDisk(1), survivesFullDisk(2)]).toEqual([true, true]);
+  const { digest } = defined(
+    having(1)[0]
+      ?.images.values()
+      .find(({ config }) => config.env.includes("BUILD=1")),
+    "the image",
+  );
+  await done(agent().images.remove(`web@${digest}`));
+  expect([having(1).length, having(2).length]).toEqual([0, 3]);
+  await world.run(61 * 60_000);
+  await done(agent().images.prune({ all: false, loaded: true }));
+  expect(having(2)).toEqual([]);
+});
+
+test("a prune releases the replaced loads of an architecture that is ahead of another", async () => {
+  await fleet(2, (node) => void (node.architecture = node.index > 1 ? "arm64" : "amd64"));
+  await load(world.node(2), 1);
+  await load(world.node(1), 2);
+  await load(world.node(1), 3);
+  await declare(2, {}, { place: { perNode: 1 } });
+  expect(await builds()).toBe("31");
+  expect(survivesFullDisk(2)).toBeTrue();
+  await done(agent().images.prune({ all: false, loaded: true }));
+  expect(having(2)).toEqual([]);
+  await restart();
+  expect(await builds()).toBe("31");
 });
 
 test("a restored deployment runs the image that is loaded afterwards", async () => {

@@ -21,7 +21,7 @@ export interface LoadEntry {
   readonly loadedAtMs: number;
   /** True once a user has removed the tag, or pulled it from its registry. Pins still find the image. */
   readonly isRemoved: boolean;
-  /** The nodes that keep a copy. */
+  /** The nodes that keep a copy. Empty once a user has deleted the image. */
   readonly holders: readonly NodeId[];
   /** Counts the changes of `holders` and `loadedAtMs`. */
   readonly revision: number;

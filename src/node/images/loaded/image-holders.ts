@@ -14,7 +14,7 @@ import { pause, type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
-import { digestReference, runsOn } from "./load-index.ts";
+import { digestReference, isDeleted, runsOn } from "./load-index.ts";
 import type { LoadResolver, LoadResolverPorts } from "./load-resolver.ts";
 
 export interface ImageHoldersPorts extends LoadResolverPorts {
@@ -178,7 +178,7 @@ export class ImageHolders {
         const entry = pinned && resolver.ownVariant(pinned);
         if (entry === undefined || record.index.isCurrent(entry) || this.refusal(entry) !== undefined)
           continue;
-        if (!entry.isRemoved || state.pins.get(state.templateHash)?.map(pinnedReference).includes(reference))
+        if (!isDeleted(entry) || state.pins.get(state.templateHash)?.map(pinnedReference).includes(reference))
           await this.#attempt(entry, () => resolver.ensure(entry, this.#closing.signal));
       }
   }

@@ -13,6 +13,11 @@ export function runsOn(entry: Pick<LoadEntry, "architecture">, architecture: str
   return entry.architecture === architecture || entry.architecture === wasmArchitecture;
 }
 
+/** Returns whether a user has deleted the image. After a pull of its tag, a load is removed but keeps its holders. */
+export function isDeleted({ isRemoved, holders }: LoadEntry): boolean {
+  return isRemoved && holders.length === 0;
+}
+
 export function digestReference({ reference, digest }: Pick<LoadEntry, "reference" | "digest">): string {
   return pinnedReference({ image: reference, digest });
 }

@@ -128,8 +128,13 @@ export class LoadRecord {
     });
   }
 
-  async remove(loads: readonly LoadEntry[]): Promise<void> {
+  /** Ends the use of the loads for their tag. Their holders keep the images. */
+  async withdraw(loads: readonly LoadEntry[]): Promise<void> {
     await this.#write(loads.map((entry) => ({ ...entry, isRemoved: true })));
+  }
+
+  async remove(loads: readonly LoadEntry[]): Promise<void> {
+    await this.withdraw(loads.map((entry) => ({ ...entry, holders: [], revision: entry.revision + 1 })));
   }
 
   async setHolders({ slot, version }: LoadEntry, holders: readonly NodeId[]): Promise<void> {

@@ -6,7 +6,7 @@ import { isTag, pinFor, pinnedReference, type Pin } from "../../../model/images/
 import type { DeploymentView, FormerVersionView } from "../../../model/views.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import { ImageError } from "../../../ports/image-store.ts";
-import { digestReference, type LoadIndex } from "./load-index.ts";
+import { digestReference, isDeleted, type LoadIndex } from "./load-index.ts";
 
 /** How long a new load may wait for its first deployment. */
 const undeployedKeptMs = 60 * 60_000;
@@ -50,7 +50,7 @@ export function prunableLoads(
   const repositoryOf = ({ reference }: LoadEntry): string => pulledName(splitVersion(reference).name);
   const needed = [...neededLoads(index, references)];
   const neededOf = Map.groupBy(needed, repositoryOf);
-  const loads = index.entries.filter(({ isRemoved }) => !isRemoved);
+  const loads = index.entries.filter((load) => !isDeleted(load));
   const undeployed = loads.filter(
     (load) =>
       ageMs(load) < undeployedKeptMs &&
@@ -60,7 +60,6 @@ export function prunableLoads(
     [...needed, ...undeployed].flatMap((load) => [
       ...index.loadsOf(digestReference(load)),
       ...index.heldOf(load.reference),
-      ...index.sinceCurrent(load.reference),
     ]),
   );
   return loads.filter((load) => !kept.has(load));

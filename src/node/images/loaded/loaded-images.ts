@@ -26,7 +26,7 @@ import { methods } from "../../../wire/rpc/methods.ts";
 import type { AgentOptions } from "../../options.ts";
 import { ImageHolders, type CopyOptions, type ImageHoldersPorts } from "./image-holders.ts";
 import { LoadForwarding } from "./load-forwarding.ts";
-import { digestReference, runsOn } from "./load-index.ts";
+import { digestReference, isDeleted, runsOn } from "./load-index.ts";
 import { LoadRecord, type LoadRecordPorts } from "./load-record.ts";
 import { LoadResolver } from "./load-resolver.ts";
 import { desiredImages, historyImages, neededLoads, prunableLoads } from "./load-use.ts";
@@ -52,8 +52,6 @@ export class LoadedImages {
   readonly forwarding: LoadForwarding;
   readonly #ports: LoadedImagesPorts;
   readonly #options: Options;
-  /** The images of deleted deployments in release histories, as last read. */
-  #releaseImages: readonly string[] = [];
 
   constructor(ports: LoadedImagesPorts, options: Options) {
     this.#ports = ports;
@@ -146,7 +144,8 @@ export class LoadedImages {
   /** Makes the tag refer to its registry again. Versions that have pinned the loaded image keep it. */
   async withdraw(tag: string): Promise<void> {
     await this.record.read();
-    if (this.record.index.currentOf(tag).length > 0) await this.record.remove(this.record.index.loadsOf(tag));
+    if (this.record.index.currentOf(tag).length > 0)
+      await this.record.withdraw(this.record.index.loadsOf(tag));
   }
 
   /** Removes a loaded tag, or a replaced load by its digest, from the fleet. Returns undefined for other images. */
@@ -181,7 +180,13 @@ export class LoadedImages {
     await this.record.read();
     const needed = await this.#pinnedImages();
     const { index } = this.record;
-    const loads = prunableLoads(index, needed, (load) => this.record.knownForMs(load));
+    const unneeded = prunableLoads(index, needed, (load) => this.record.knownForMs(load));
+    // The removal of such a load would hide an older current one. Without holders, it is an ordinary unused image.
+    const hiding = unneeded.filter((load) =>
+      index.currentOf(load.reference).some((one) => one.version <= load.version && !unneeded.includes(one)),
+    );
+    for (const load of hiding) await this.record.setHolders(load, []);
+    const loads = unneeded.filter((load) => !hiding.includes(load));
     const names = loads.map((load) => (index.isCurrent(load) ? load.reference : digestReference(load)));
     return { images: [...new Set(names)], bytes: await this.#removeLoads(loads) };
   }
@@ -198,9 +203,9 @@ export class LoadedImages {
         return own === undefined || own === load ? [reference] : [reference, digestReference(own)];
       });
     const { index } = this.record;
-    const kept = withVariants([...(use.kept ?? []), ...this.#releaseImages]);
+    const kept = withVariants(use.kept ?? []);
     const replaced = kept.filter((one) =>
-      index.loadsOf(one).some((load) => !load.isRemoved && !index.isCurrent(load)),
+      index.loadsOf(one).some((load) => !isDeleted(load) && !index.isCurrent(load)),
     );
     const held = this.#copies().map(digestReference);
     return { ...use, references: [...withVariants(use.references), ...held, ...replaced], kept };
@@ -225,13 +230,9 @@ export class LoadedImages {
     });
   }
 
-  /** A holder also keeps replaced builds until a prune, because it cannot see whether a release needs them. */
+  /** A holder also keeps replaced loads until a prune, because it cannot see whether a release needs them. */
   #copies(): readonly LoadEntry[] {
-    const { index } = this.record;
-    const builds = index.entries
-      .filter((load) => isBuild(load) && !load.isRemoved && load.holders.includes(this.#ports.peers.self))
-      .filter((load) => !index.sinceCurrent(load.reference).includes(load));
-    return [...this.holders.held(), ...builds];
+    return this.record.index.entries.filter(({ holders }) => holders.includes(this.#ports.peers.self));
   }
 
   async #keepLocal(reference: string, warnings: readonly string[]): Promise<ImageDistribution> {
@@ -282,14 +283,13 @@ export class LoadedImages {
     // Only the list of a single namespace fails if it is incomplete.
     for (const namespace of new Set(views.map((view) => view.namespace)))
       images.push(...(await this.#ports.releaseImages(namespace)));
-    this.#releaseImages = images;
     return [...views.flatMap(historyImages), ...images];
   }
 
   /** Returns the loads of `NAME@DIGEST` if they are replaced, and at most a rollback needs them. */
   async #unusedReplaced(reference: string): Promise<readonly LoadEntry[]> {
     const { index } = this.record;
-    const loads = isTag(reference) ? [] : this.resolver.knownLoadsOf(reference);
+    const loads = isTag(reference) ? [] : index.loadsOf(reference).filter((load) => !isDeleted(load));
     if (loads.length === 0 || loads.some((one) => index.sinceCurrent(one.reference).includes(one))) return [];
     const views = await this.#views(`Muster cannot determine whether it needs ${reference}`);
     const needed = neededLoads(index, views.flatMap(desiredImages));
