@@ -2,6 +2,7 @@
 import { afterEach, expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import type { NodePolicy, RefusableRuntime } from "../../src/model/fleet/node-policy.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { RuntimeError, type ContainerRuntime } from "../../src/ports/container-runtime.ts";
@@ -189,4 +190,28 @@ test("a node neither advertises nor accepts a runtime that its policy refuses", 
   await change(2, kvm);
   await apply("vm");
   expect(await nodes()).toEqual(["n2"]);
+});
+
+test("an update does not stop a VM with a writable mount while its machine has QEMU's old virtiofsd", async () => {
+  await boot(kvm);
+  const mounts = [{ kind: "volume", volume: "data", target: "/data", readOnly: false } as const];
+  const version = (name: string) => ({
+    template: singleContainer({ image: "web", env: { VERSION: name }, mounts }, { runtime: "vm" }),
+  });
+  const running = () =>
+    world
+      .node(1)
+      .machine.all()
+      .flatMap(({ spec, status }) => (status.phase === "running" ? spec.env : []))
+      .filter((line) => line.startsWith("VERSION="));
+  await apply("vm", version("one"));
+  world.node(1).hasOldVirtiofsd = true;
+  await apply("vm", version("two"));
+  expect(running()).toEqual(["VERSION=one"]);
+  expect(JSON.stringify(await world.settle(agent().deployments.inspect(key), 5_000))).toContain(
+    "run muster vm prepare",
+  );
+  world.node(1).hasOldVirtiofsd = false;
+  await world.run(60_000);
+  expect(running()).toEqual(["VERSION=two"]);
 });

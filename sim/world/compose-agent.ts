@@ -10,6 +10,7 @@ import { MemoryProber } from "../../src/adapters/probers/memory-prober.ts";
 import { MemoryDisks } from "../../src/adapters/replicated-disks/memory-disks.ts";
 import { MemorySnapshots } from "../../src/adapters/volumes/snapshots/memory-snapshots.ts";
 import { MemoryCopier } from "../../src/adapters/volumes/memory-copier.ts";
+import { causeText } from "../../src/model/causes/cause.ts";
 import { MemoryRuntime } from "../../src/adapters/runtimes/memory-runtime.ts";
 import { MemoryStore } from "../../src/adapters/stores/memory-store.ts";
 import type { MemoryNetwork } from "../../src/adapters/transports/memory-network.ts";
@@ -140,6 +141,7 @@ export function composeAgent(world: SharedWorld, node: SimulatedNode, logger: Lo
       store: doubles?.store?.(store, node) ?? store,
       runtime: doubles?.runtime?.(runtime, node) ?? runtime,
       ...(node.runtimes === undefined ? {} : { detectRuntimes: () => node.runtimes ?? [] }),
+      vmMountProblem: () => (node.hasOldVirtiofsd === true ? causeText("virtiofsd-old") : undefined),
       detectDevices: () => ({ usable: node.cdiDevices ?? [], unusable: new Map(), invalidFiles: [] }),
       guard: node.guard,
       images: doubles?.images?.(images, node) ?? images,

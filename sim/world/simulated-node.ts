@@ -90,6 +90,8 @@ export interface SimulatedNode {
   runtimes?: readonly RuntimeLabel[];
   /** The names of the usable CDI devices. The agent reads them only if `runtimes` is set. */
   cdiDevices?: readonly string[];
+  /** The machine has only QEMU's old virtiofsd. */
+  hasOldVirtiofsd?: boolean;
   policy?: NodePolicy;
   standbyImages?: "off";
   /** Whether the next agent starts with `--outbound-only`. */

@@ -10,17 +10,17 @@ import type { MachineFacts } from "./machine-facts.ts";
 export function runtimeFindings(
   missing: MissingByRuntime,
   refused: readonly string[] = [],
-  vmWarning?: string,
+  hasOldVirtiofsd = false,
 ): readonly Finding[] {
   return nodeRuntimes
     .filter((name) => name !== "process")
     .map((name) => {
       const isRefused = refused.includes(name) || refused.includes(runtimes[name].adapter);
-      if (name === "vm" && vmWarning !== undefined && !isRefused && missing.vm.length === 0)
+      if (name === "vm" && hasOldVirtiofsd && !isRefused && missing.vm.length === 0)
         return warning(
           "runtime-vm",
-          vmWarning,
-          `run ${prepareVmsCommand}, and restart the VMs that have mounts`,
+          "VMs cannot have writable mounts, because QEMU's old virtiofsd would corrupt their files",
+          `run ${prepareVmsCommand} or install virtiofsd 1.10 or later, and restart the VMs that have mounts`,
         );
       return ok(
         `runtime-${name}`,

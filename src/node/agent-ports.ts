@@ -30,6 +30,7 @@ import type { ScratchStore } from "../ports/scratch-store.ts";
 import type { VolumeLabels } from "../ports/volume-labels.ts";
 import type { VolumeSwaps } from "../ports/volume-swaps.ts";
 import type { ResourceReaders } from "./containers/resource-monitor.ts";
+import type { Cause } from "../model/causes/cause.ts";
 import type { CdiInventory } from "../model/container/cdi.ts";
 
 export interface AgentPorts extends ResourceReaders {
@@ -40,6 +41,8 @@ export interface AgentPorts extends ResourceReaders {
   readonly detectRuntimes?: DetectRuntimes;
   /** Reads the machine's CDI spec files. Used only with `detectRuntimes`. */
   readonly detectDevices?: () => CdiInventory;
+  /** Returns why the machine's VMs cannot have writable mounts, if they cannot. */
+  readonly vmMountProblem?: () => Cause | undefined;
   readonly guard: Guard;
   readonly images: ImageStore & ImageExchange;
   readonly fabric: Fabric;

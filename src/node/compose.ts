@@ -89,7 +89,7 @@ export { missingForCopies, unusableForCopies } from "../adapters/replicated-disk
 export { missingCgroupFeatures, readCgroupTree };
 export { probeCrun } from "../adapters/runtimes/oci/security/crun-probe.ts";
 export { hasWorkloads } from "../adapters/runtimes/monitored/cgroups/helper-processes.ts";
-export { virtiofsdWarning } from "../adapters/runtimes/vm/host/virtiofsd-program.ts";
+import { writableMountProblem } from "../adapters/runtimes/vm/host/virtiofsd-program.ts";
 export { missingByRuntime } from "../adapters/runtimes/detect-runtimes.ts";
 import { LocalScratch } from "../adapters/scratch/local-scratch.ts";
 import { LocalLabels } from "../adapters/volumes/labels/local-labels.ts";
@@ -350,6 +350,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       logArchive,
       detectRuntimes: runtimeDetector(logger, options),
       detectDevices: cdiInventory,
+      vmMountProblem: () => writableMountProblem(options.vmDir),
       guard: openGuard(options, parts),
       images: imagesOf(options, parts, { entropy, pruneDerived: () => runtime.prune() }),
       ...networkOf(options, { clock, logger, names, key: shortId(identity.id) }),
@@ -569,4 +570,4 @@ function openStore(dataDirectory: string): SqliteStore {
   }
 }
 
-export { cdiInventory };
+export { cdiInventory, writableMountProblem };

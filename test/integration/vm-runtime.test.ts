@@ -1,7 +1,15 @@
 /** Tests of `runtime: vm` with real guests. A boot is expensive, so the first group shares one guest, in order. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
-import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { constants } from "node:os";
 import { basename, join } from "node:path";
 import { ProcessGuard } from "../../src/adapters/runtimes/guard/process-guard.ts";
@@ -9,6 +17,7 @@ import { cgroupProcesses, readCgroupTree } from "../../src/adapters/runtimes/mon
 import { argumentsOf, sendSignal } from "../../src/linux/processes.ts";
 import { ControlChannel } from "../../src/adapters/runtimes/vm/guest/control-channel.ts";
 import { hostTool } from "../../src/adapters/runtimes/vm/host/host-tool.ts";
+import { qemuVirtiofsd, standaloneVirtiofsd } from "../../src/adapters/runtimes/vm/host/virtiofsd-program.ts";
 import { copyFromGuest } from "../../src/adapters/runtimes/vm/sessions/guest-copy.ts";
 import { SessionPool } from "../../src/adapters/runtimes/vm/sessions/session-pool.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
@@ -370,6 +379,33 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
         message: expect.stringContaining("virtiofsd"),
       });
     });
+
+    test.if(existsSync(qemuVirtiofsd) && !existsSync(standaloneVirtiofsd))(
+      "with QEMU's old virtiofsd, a running VM continues, and a new one can have only read-only mounts",
+      async () => {
+        await runWriter("older");
+        const guestDirectory = onHost("old-guest");
+        mkdirSync(guestDirectory);
+        symlinkSync(join(rig.options.guestDirectory, "kernel"), join(guestDirectory, "kernel"));
+        await runtime.close();
+        runtime = rig.open({ guestDirectory });
+        mkdirSync(onHost("old-mount"));
+        writeFileSync(onHost("old-mount/file"), "read\n");
+        const reader = (readOnly: boolean): ContainerSpec =>
+          spec("reader", "cat /data/file", {
+            mounts: [{ kind: "bind", source: onHost("old-mount"), target: "/data", readOnly }],
+          });
+        for (const refused of [reader(false), spec("reader", "true", { imageVolumes: ["/kept"] })])
+          expect(await runtime.create(refused).catch(String)).toContain("run muster vm prepare");
+        await run(reader(true));
+        await untilLogged(runtime, "reader", "read");
+        expect(await runtime.list()).toContainEqual(
+          expect.objectContaining({ id: "older", phase: "running" }),
+        );
+        for (const id of ["older", "reader"]) await runtime.remove(id);
+        await restartAgent();
+      },
+    );
 
     test("the guard kills a VM and its virtiofsd when the lease expires", async () => {
       const command = [...musterCommand, "internal-guard"];

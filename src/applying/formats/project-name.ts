@@ -98,7 +98,9 @@ function usesIn(current: DeploymentSpec, own: DeploymentSpec, followed: Deployme
       .length;
   const isInSecret = dependent.some(({ after }) => after === secretPlaceholder);
   return [
-    ...changes.flatMap(({ path, before }) => (isInSecret && before === secretPlaceholder ? use(path, "sealed") : [])),
+    ...changes.flatMap(({ path, before }) =>
+      isInSecret && before === secretPlaceholder ? use(path, "sealed") : [],
+    ),
     ...dependent.flatMap(({ path, before, after }) => {
       // A field that only one of the readings has proves nothing by being absent.
       if (after !== undefined && !changes.some((one) => one.path === path)) return use(path, "namespace");

@@ -143,7 +143,10 @@ test("the volume of an image's VOLUME is no edit, and a one-off run mounts it", 
   const client = new MusterClient(node.socketPath);
   const { spec } = await client.inspect({ namespace: "shop", name: "web" });
   const containers = spec.template.containers.map((one) => ({ ...one, mounts: [ownVolumeMount("/data")] }));
-  await client.declare({ ...spec, template: { ...withoutEmbeddedConfigs(spec.template), containers } }, {});
+  await client.declare(
+    { ...spec, template: { ...withoutEmbeddedConfigs(spec.template), containers } },
+    { createOnly: false },
+  );
   await succeeds("restart web --wait");
   await project("image: web:2");
   expect((await ran()).mounts?.map(({ target }) => target)).toContain("/data");

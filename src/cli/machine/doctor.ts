@@ -60,7 +60,7 @@ async function examineHere(
   const { listen } = flags;
   const { config } = await settingsOf(flags, listen === undefined ? {} : { listen }, context);
   const options = nodeOptions(config, dataDirectoryOf(flags, context));
-  const { missingByRuntime, missingForCopies, unusableForCopies, virtiofsdWarning, ...node } =
+  const { missingByRuntime, missingForCopies, unusableForCopies, writableMountProblem, ...node } =
     await import("../../node/compose.ts");
   const facts = await gatherFacts({
     missingCgroupFeatures: node.missingCgroupFeatures(node.readCgroupTree()),
@@ -73,7 +73,11 @@ async function examineHere(
     ...examine(facts),
     await checkTaskLimits(),
     ...crunFindings(facts.userId === 0 ? await node.probeCrun(selfCommand()) : undefined, facts),
-    ...runtimeFindings(missingByRuntime(options), options.refuseRuntimes, virtiofsdWarning(options.vmDir)),
+    ...runtimeFindings(
+      missingByRuntime(options),
+      options.refuseRuntimes,
+      writableMountProblem(options.vmDir) !== undefined,
+    ),
     ...cdiFindings(node.cdiInventory()),
     ...(await dockerFindings(options)),
     copiesFinding(missingForCopies(), options.dataDirectory, await unusableForCopies()),

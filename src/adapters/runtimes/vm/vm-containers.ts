@@ -4,7 +4,6 @@ import { basename, join } from "node:path";
 import { causeText } from "../../../model/causes/cause.ts";
 import { readIfExists } from "../../../linux/files.ts";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
-import { prepareVmsCommand } from "../../../model/problems/advice-text.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { ContainerSpec, ContainerStatus } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -30,7 +29,7 @@ import { Guest } from "./guest/guest.ts";
 import { signalScript } from "./guest/program-lines.ts";
 import { QemuLauncher } from "./host/qemu-launcher.ts";
 import { crashExitCode } from "./host/sandbox-config.ts";
-import { virtiofsdWarning } from "./host/virtiofsd-program.ts";
+import { writableMountProblem } from "./host/virtiofsd-program.ts";
 import { vmPaths } from "./host/vm-paths.ts";
 import { missingForUnikernel, missingForVm } from "./requirements.ts";
 import { badPath } from "./sessions/guest-copy.ts";
@@ -58,7 +57,6 @@ export class VmContainers implements ContainerKind {
   readonly warmStarts: WarmStarts;
   readonly #place: HostState;
   readonly #clock: Clock;
-  readonly #log: Logger;
   readonly #options: VmRuntimeOptions;
   readonly #context: PlanContext;
   readonly #launcher: QemuLauncher;
@@ -69,7 +67,6 @@ export class VmContainers implements ContainerKind {
     const bundles = new Bundles(place, log, options);
     this.#place = place;
     this.#clock = clock;
-    this.#log = log;
     this.#options = options;
     this.#launcher = new QemuLauncher(place, bundles.machine, log);
     this.#context = {
@@ -102,9 +99,9 @@ export class VmContainers implements ContainerKind {
       );
     writeFileSync(vmPaths(paths).booting, "");
     const plan = await planBoot(container, links, this.#context);
-    const warning = virtiofsdWarning(this.#options.guestDirectory);
-    if (warning !== undefined && plan.config.shares.some(({ isReadOnly }) => !isReadOnly))
-      this.#log.warn(`${warning}; run ${prepareVmsCommand}`, { container: spec.id });
+    const unsafe = writableMountProblem(this.#options.guestDirectory);
+    if (unsafe !== undefined && plan.config.shares.some(({ isReadOnly }) => !isReadOnly))
+      throw unavailable("a VM", unsafe);
     const pid = await this.warmStarts.launch(container, plan, {
       clock: this.#clock,
       tree,

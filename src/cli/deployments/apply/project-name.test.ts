@@ -112,13 +112,16 @@ test("a project that follows -n does not return to its own name when another fie
 const withConfig = (text: string, key = "url"): string =>
   `configs: [${key}]}\nconfigs: {${key}: {content: "db/${variable}?${text}"}`;
 
-test.each(["url", "renamed"])("an edit of the only use, the config %s, does not hide the own name", async (key) => {
-  await deployAsBefore(withConfig("a"), "staging");
-  write(withConfig("b", key));
-  await expectRefused("staging");
-  await muster("apply -n staging", { COMPOSE_PROJECT_NAME: "staging" });
-  expect(await muster("apply -n staging")).toMatchObject({ code: 0 });
-});
+test.each(["url", "renamed"])(
+  "an edit of the only use, the config %s, does not hide the own name",
+  async (key) => {
+    await deployAsBefore(withConfig("a"), "staging");
+    write(withConfig("b", key));
+    await expectRefused("staging");
+    await muster("apply -n staging", { COMPOSE_PROJECT_NAME: "staging" });
+    expect(await muster("apply -n staging")).toMatchObject({ code: 0 });
+  },
+);
 
 test("a config with the variable can be edited if another field shows the deployed value", async () => {
   for (const text of ["a", "b"]) {

@@ -54,6 +54,7 @@ import type { PromiseTableDriverPorts } from "../promise-table-ports.ts";
 import { ExportGate } from "./export-gate.ts";
 import type { FailedDeployments } from "./failed-deployments.ts";
 import { isCause } from "../../../model/causes/parse.ts";
+import { runtimeKindOf } from "../../../model/runtimes/runtime-table.ts";
 import { missingDevice } from "./missing-device.ts";
 
 export interface OffersPorts extends PreparationsPorts {
@@ -76,6 +77,7 @@ export interface OffersPorts extends PreparationsPorts {
   readonly floatingIps: { fault(ip: FloatingIp): Promise<Cause | undefined> };
   readonly membership: { readonly own: { readonly isOutboundOnly: boolean } };
   readonly runtimes: PromiseTableDriverPorts["runtimes"];
+  readonly vmMountProblem?: () => Cause | undefined;
   readonly volumeLocations: Pick<VolumeLocations, "elsewhere">;
   readonly volumes: Pick<VolumeStore, "firstMissingPath">;
 }
@@ -166,6 +168,7 @@ export class Offers {
     const unfit =
       this.#missingSubnet(omitUndefined({ floatingIp: template.floatingIp, place })) ??
       this.#missingDevice(needs) ??
+      this.#unsafeMount(template) ??
       (await this.#missingMount({ deployment, volumes, paths: userNeeds?.paths ?? boundPathsOf(template) }));
     if (unfit !== undefined && !awaitsExport(unfit)) return { kind: "refusal", refusal: unfit };
     if (storage !== undefined) this.#ports.nodeImages.standby.keep(deployment, template, pins);
@@ -225,6 +228,15 @@ export class Offers {
   #missingDevice({ cdiDevices }: Pick<PlacementRequest, "cdiDevices">): Refusal | undefined {
     const { promiseTable, runtimes } = this.#ports;
     return cdiDevices && missingDevice(runtimes, promiseTable.summary().node, cdiDevices);
+  }
+
+  /** The runtime refuses such a VM too, but an update would have stopped the running one by then. */
+  #unsafeMount(template: ReplicaTemplate): Refusal | undefined {
+    const isWriting = [...template.initContainers, ...template.containers].some(({ mounts }) =>
+      mounts.some((mount) => "readOnly" in mount && !mount.readOnly),
+    );
+    const detail = runtimeKindOf(template) === "vm" && isWriting ? this.#ports.vmMountProblem?.() : undefined;
+    return detail && { node: this.#ports.promiseTable.summary().node, reason: "path", detail };
   }
 
   /** Returns a refusal if this node lacks a host path or another owner's volume that the replica mounts. */

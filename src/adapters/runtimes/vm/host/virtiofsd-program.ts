@@ -1,10 +1,12 @@
 /**
  * The choice among a machine's virtiofsd programs. The one that QEMU included until version 8 writes mapped
  * pages through the program's `O_APPEND` descriptor, and so to the end of the file. Its only remedy,
- * `writeback`, loses completed writes at a kill and ignores other writers, so that program comes last.
+ * `writeback`, loses completed writes at a kill and ignores other writers, so that program serves only
+ * read-only mounts.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { causeText, type Cause } from "../../../../model/causes/cause.ts";
 
 export const standaloneVirtiofsd = "/usr/libexec/virtiofsd";
 export const qemuVirtiofsd = "/usr/lib/qemu/virtiofsd";
@@ -19,7 +21,7 @@ export function findVirtiofsd(guestDirectory: string): readonly string[] | undef
   return ([[standaloneVirtiofsd], unpacked, [qemuVirtiofsd]] as const).find(([path]) => existsSync(path));
 }
 
-export function virtiofsdWarning(guestDirectory: string): string | undefined {
-  if (findVirtiofsd(guestDirectory)?.[0] !== qemuVirtiofsd) return undefined;
-  return "VMs use QEMU's old virtiofsd, which corrupts a mounted file that a program opens with O_APPEND and changes through mmap";
+/** Returns why the machine's VMs cannot have writable mounts, if they cannot. */
+export function writableMountProblem(guestDirectory: string): Cause | undefined {
+  return findVirtiofsd(guestDirectory)?.[0] === qemuVirtiofsd ? causeText("virtiofsd-old") : undefined;
 }

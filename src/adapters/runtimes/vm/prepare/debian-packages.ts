@@ -4,7 +4,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { errorMessage } from "../../../../model/error-message.ts";
 import { qemuProgram } from "../host/qemu-command.ts";
-import { qemuVirtiofsd, standaloneVirtiofsd, virtiofsdWarning } from "../host/virtiofsd-program.ts";
+import { qemuVirtiofsd, standaloneVirtiofsd, writableMountProblem } from "../host/virtiofsd-program.ts";
 import { runTool } from "./run-tool.ts";
 import { unpackVirtiofsd } from "./unpack-virtiofsd.ts";
 
@@ -92,9 +92,10 @@ export class DebianPackages {
     await this.#updateLists();
     await unpackVirtiofsd(directory).catch((error: unknown) => {
       this.#report(`cannot get virtiofsd: ${errorMessage(error)}`);
-      const warning = virtiofsdWarning(directory);
-      if (warning !== undefined)
-        this.#report(`warning: ${warning}; install virtiofsd 1.10 or later as ${standaloneVirtiofsd}`);
+      if (writableMountProblem(directory) !== undefined)
+        this.#report(
+          `warning: VMs cannot have writable mounts until you install virtiofsd 1.10 or later as ${standaloneVirtiofsd}`,
+        );
     });
   }
 
