@@ -31,7 +31,8 @@ env:
   DB_PASS_FILE: /run/secrets/password
 files:
   - { path: /run/secrets/password, secret: true, content: change-me }
-# Pages and uploads are in the database, so the wiki needs no volume and may run on any machine.
+# Pages and uploads are in the database, so the image's VOLUME is disposable, and the wiki may run on any machine.
+mounts: [tmpfs:/wiki/data/content]
 ports: [3000:3000]
 probes:
   readiness: { http: 3000/healthz, period: 2s }

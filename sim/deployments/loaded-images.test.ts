@@ -186,7 +186,7 @@ test("a node that has just joined resolves the tag, its ports and its digest", a
   const late = world.addNode();
   await world.settle(world.startAgent(late), 5_000);
   await world.run(200);
-  expect(await done(agent(late).images.exposedPorts("web"))).toEqual(["80/tcp"]);
+  expect(await done(agent(late).images.summary("web"))).toEqual({ exposedPorts: ["80/tcp"], volumes: [] });
   expect(having(1)).not.toContain(late);
   await declare(4, { image: `web@${world.node(1).images.get("web")?.digest}` });
   expect(await builds()).toBe("1111");

@@ -1,5 +1,12 @@
 /** The API for the images of one node. */
-import type { Image, ImageDetails, PruneReport, PullProgress, StoredImage } from "../model/images/image.ts";
+import type {
+  Image,
+  ImageDetails,
+  ImageSummary,
+  PruneReport,
+  PullProgress,
+  StoredImage,
+} from "../model/images/image.ts";
 import type { BlobId } from "../model/images/partial-archive.ts";
 import type { PullPolicy } from "../model/deployment/spec.ts";
 import type { ImageDistribution, LoadedImage } from "../model/images/loaded-image.ts";
@@ -33,10 +40,9 @@ export interface ImagesApi {
   loaded(): Promise<readonly LoadedImage[]>;
   inspect(reference: string): Promise<ImageDetails>;
   /**
-   * Returns the ports that the image declares with `EXPOSE`. Queries the registry if this node does not have
-   * the image.
+   * Queries the registry if this node does not have the image.
    */
-  exposedPorts(reference: string): Promise<readonly string[]>;
+  summary(reference: string): Promise<ImageSummary>;
   /**
    * Pulls an image and streams the progress. The last event is `done`. Closing the generator early cancels
    * the pull.

@@ -5,7 +5,7 @@
 import type { ConfigVersion, ConfigView, ConfigWriteResponse } from "../model/storage/config.ts";
 import type { FileContent } from "../model/container/file-content.ts";
 import type { HistoryEvent } from "../model/cohort/event.ts";
-import type { StoredImage, ImageDetails, PruneReport } from "../model/images/image.ts";
+import type { StoredImage, ImageDetails, ImageSummary, PruneReport } from "../model/images/image.ts";
 import type { ResolvedTag } from "../model/images/pin.ts";
 import type { RunsView } from "../model/jobs/job.ts";
 import type { LockLine } from "../model/storage/lock.ts";
@@ -172,7 +172,7 @@ interface ImageRoutes {
   "GET /v1/images": Bare<readonly StoredImage[]>;
   "GET /v1/images/loaded": Bare<readonly LoadedImage[]>;
   "DELETE /v1/images": WithQuery<Reference, PruneReport>;
-  "GET /v1/images/ports": WithQuery<Reference, Pick<ImageDetails, "exposedPorts">>;
+  "GET /v1/images/ports": WithQuery<Reference, ImageSummary>;
   "GET /v1/images/details": WithQuery<Reference, ImageDetails>;
   "POST /v1/images/pull": WithBody<Reference & { pull: PullPolicy }, ImageEvents>;
   "POST /v1/images/tags": WithBody<

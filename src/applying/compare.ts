@@ -6,6 +6,7 @@ import type { DeploymentView } from "../model/views.ts";
 import { asApplication, type Declared, type Key, type Resolved } from "./declared.ts";
 import { hostMovesOf } from "./deployments/host-moves.ts";
 import { withImagePort } from "./deployments/image-ports.ts";
+import { imageVolumeResolver } from "./deployments/image-volumes.ts";
 import { withKeptTemplate } from "./deployments/kept-templates.ts";
 import { syncStatusOf, type SyncStatus } from "./deployments/sync-status.ts";
 import { documentChangeOf } from "./documents/document-kind.ts";
@@ -74,12 +75,7 @@ export async function compare(
     ),
   );
   const services = projects.specs.filter((spec) => projects.services.includes(deploymentName(spec)));
-  const declarations = await Promise.all(
-    withPorts.map(async ({ spec }) => {
-      const view = views.find(({ name }) => name === spec.name);
-      return { kind: "deployment", spec: await withKeptTemplate(client, spec, view, services) } as const;
-    }),
-  );
+  const declarations = withPorts.map(({ spec }) => ({ kind: "deployment", spec }) as const);
   const withObjects = await resolveObjects(client, asApplication({ declarations, kubernetes }, application), {
     prune,
   });
@@ -97,7 +93,16 @@ export async function compare(
   );
   const isOutside = (key: Key): boolean =>
     foreignVolumes.has(key) || resolved?.workloads.get(deploymentName(key))?.isWritten === false;
-  const specs = deploymentsIn(declared.declarations).filter((spec) => !isOutside(spec));
+  const withVolumes = imageVolumeResolver(client, { services: projects.services, resolved });
+  const specs = await Promise.all(
+    deploymentsIn(declared.declarations)
+      .filter((spec) => !isOutside(spec))
+      .map(async (spec) => {
+        if (resolved?.workloads.has(deploymentName(spec)) === true) return spec;
+        const view = views.find(({ name }) => name === spec.name);
+        return withVolumes(await withKeptTemplate(client, spec, view, services), view);
+      }),
+  );
   const documents = compareDocuments(declared);
   const differing = new Set(documents.flatMap(({ name, has }) => (has === "same" ? [] : name)));
   const { warning = [], note = [] } = Object.groupBy(messages, ({ severity }) => severity);

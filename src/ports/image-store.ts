@@ -10,7 +10,14 @@
  * The built-in image that contains the Muster binary (`ownImage`) is always available to `find`, `ensure` and
  * `inspect`, and is never listed or removed.
  */
-import type { Image, StoredImage, ImageDetails, PullProgress, PruneReport } from "../model/images/image.ts";
+import type {
+  Image,
+  StoredImage,
+  ImageDetails,
+  ImageSummary,
+  PullProgress,
+  PruneReport,
+} from "../model/images/image.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { BlobId } from "../model/images/partial-archive.ts";
 import type { Pin } from "../model/images/pin.ts";
@@ -76,10 +83,9 @@ export interface ImageStore {
   /** Resolves a tag to its current digest at the registry, without pulling. Rejects with ImageError. */
   digestOf(tag: string, signal: AbortSignal, access?: PullAccess): Promise<string>;
   /**
-   * Returns the image's `EXPOSE` ports, such as `80/tcp`, from the local image or else from the registry.
-   * Downloads no layers. Rejects with ImageError.
+   * Reads the local image, or else the registry. Downloads no layers. Rejects with ImageError.
    */
-  exposedPortsOf(reference: string, signal: AbortSignal): Promise<readonly string[]>;
+  summaryOf(reference: string, signal: AbortSignal): Promise<ImageSummary>;
   list(): Promise<readonly StoredImage[]>;
   /** Returns the details of a local image. Rejects with ImageError `not-here` if it is missing. */
   inspect(reference: string): Promise<ImageDetails>;

@@ -226,16 +226,21 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect((await store.prune({ all: false })).images).toHaveLength(1);
     });
 
-    test("exposed ports are read from the registry without a pull, or from the local image", async () => {
+    test("exposed ports and volumes are read from the registry without a pull, or from the local image", async () => {
       const { signal } = new AbortController();
-      const reference = await harness.publish("suite/ports", { ...config, exposedPorts: ["8080/tcp"] });
-      expect(await store.exposedPortsOf(reference, signal)).toEqual(["8080/tcp"]);
+      const reference = await harness.publish("suite/ports", {
+        ...config,
+        exposedPorts: ["8080/tcp"],
+        volumes: ["var//a/../data/"],
+      });
+      const summary = { exposedPorts: ["8080/tcp"], volumes: ["/var/data"] };
+      expect(await store.summaryOf(reference, signal)).toEqual(summary);
       expect(await store.list()).toEqual([]);
-      const missing = await rejection(store.exposedPortsOf(harness.missingReference(), signal));
+      const missing = await rejection(store.summaryOf(harness.missingReference(), signal));
       expect(missing.info.code).toBe("not-found");
       await ensure(reference);
       await harness.disconnectRegistry();
-      expect(await store.exposedPortsOf(reference, signal)).toEqual(["8080/tcp"]);
+      expect(await store.summaryOf(reference, signal)).toEqual(summary);
     });
 
     test("inspect returns the details of an image", async () => {

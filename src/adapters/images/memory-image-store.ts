@@ -1,5 +1,13 @@
 /** In-memory image store and registry, for the simulator and tests. */
-import type { Image, ImageConfig, ImageDetails, PruneReport, StoredImage } from "../../model/images/image.ts";
+import {
+  imageSummaryOf,
+  type Image,
+  type ImageConfig,
+  type ImageDetails,
+  type ImageSummary,
+  type PruneReport,
+  type StoredImage,
+} from "../../model/images/image.ts";
 import { ownImage } from "../../model/images/own-image.ts";
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
@@ -195,10 +203,12 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     return unpacked(tag, this.#registry.pull(tag)).digest;
   }
 
-  async exposedPortsOf(reference: string): Promise<readonly string[]> {
+  async summaryOf(reference: string): Promise<ImageSummary> {
     const known = this.#lookUp(reference);
-    if (known === undefined) this.#registry.pull(reference);
-    return this.#registry.exposedPorts.get(known?.reference ?? reference) ?? [];
+    return imageSummaryOf({
+      config: known?.config ?? this.#registry.pull(reference),
+      exposedPorts: this.#registry.exposedPorts.get(known?.reference ?? reference) ?? [],
+    });
   }
 
   async list(): Promise<readonly StoredImage[]> {

@@ -533,6 +533,19 @@ test("a rejected commit, a failed version and an unreachable repository are prob
 
 const sitesOf = async (name: string) => claimsOfSpec((await view(name)).spec).map(({ site }) => site);
 
+test("the volume of an image's VOLUME is not drift, and only a new version reads the image", async () => {
+  const config = { entrypoint: ["/db"], command: [], env: [], workingDirectory: "/", user: "" };
+  node.world.registry.publish("db", { ...config, volumes: ["/data"] });
+  await push({ "db.yaml": "name: db\nimage: db" });
+  await applied();
+  expect((await view("db")).spec.template.containers[0]?.mounts).toMatchObject([{ volume: "own-data" }]);
+  const [declare, summary] = [spyOn(client, "declare"), spyOn(node.agent.images, "summary")];
+  await look();
+  await push({ "db.yaml": "name: db\nimage: db" });
+  await applied();
+  expect([declare.mock.calls, summary.mock.calls]).toEqual([[], []]);
+});
+
 test("a host port inferred from the image is not drift and does not block pruning", async () => {
   node.world.registry.exposedPorts.set("web", ["8080/tcp"]);
   await push({ "web.yaml": service("web", "hosts: [a.test]"), "old.yaml": service("old") });

@@ -7,6 +7,7 @@ import { awaitedJobOf } from "../../manifest/compose/services/deploy/awaited-job
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import { withDeployedVolumes } from "./image-volumes.ts";
 import { changesTemplate } from "./moved-tags.ts";
 
 /** A stored template may have this label as the record of a restart. */
@@ -14,7 +15,7 @@ const restartLabel = "muster.restarted";
 
 /**
  * Returns `spec` with the deployed template, unless the declaration changes that template in another way than by
- * making it a job or by lacking the restart label. `services` has all Compose services of the files.
+ * making it a job, or by lacking the restart label or the volumes of its images. `services` has all Compose services of the files.
  */
 export async function withKeptTemplate(
   client: MusterClient,
@@ -23,7 +24,8 @@ export async function withKeptTemplate(
   services: readonly DeploymentSpec[],
 ): Promise<DeploymentSpec> {
   if (view === undefined) return spec;
-  const kept = withRestartLabel(withoutDerivedJob(spec, view.spec, services), view.spec);
+  const service = withDeployedVolumes(withoutDerivedJob(spec, view.spec, services), view.spec);
+  const kept = withRestartLabel(service, view.spec);
   return kept === spec || (await changesTemplate(client, kept, view)) ? spec : kept;
 }
 

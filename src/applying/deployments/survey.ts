@@ -16,6 +16,7 @@ import { colocationNotes } from "./notes/colocation.ts";
 import { withKeptTemplate } from "./kept-templates.ts";
 import { deploymentsIn } from "../../model/deployment/declaration.ts";
 import { withImagePort } from "./image-ports.ts";
+import { imageVolumeResolver } from "./image-volumes.ts";
 import { findOrphans } from "./orphans.ts";
 import { dataOf, refuseUnfinishedDeletions } from "../volumes/unfinished.ts";
 import { refuseOutdatedDependencies } from "./outdated-jobs.ts";
@@ -78,20 +79,23 @@ export async function survey(
     ),
   );
   const views = await currentViews(client, declaredSpecs);
-  const specs = await Promise.all(
+  const kept = await Promise.all(
     withPorts.map(({ spec }) =>
       withKeptTemplate(client, spec, views.get(deploymentName(spec)), declared.composed?.specs ?? []),
     ),
   );
-  const network = await networkFor(client, specs);
+  const network = await networkFor(client, kept);
   const left = await findOrphans(client, declared, options.prune === true);
-  const unchecked = specs.filter((spec) => declared.resolved?.workloads.has(deploymentName(spec)) !== true);
+  const unchecked = kept.filter((spec) => declared.resolved?.workloads.has(deploymentName(spec)) !== true);
   await refuseForbidden(client, [
     ...unchecked,
     ...(options.prune === true ? left.map(({ spec }) => spec) : []),
   ]);
-  const there = await readExistingSpecs(client, specs);
   const services = declared.services ?? declared.composed?.specs.map(deploymentName) ?? [];
+  const tagsOf = await tagsOfSpecs(client, kept, views, options);
+  const withVolumes = imageVolumeResolver(client, { services, resolved: declared.resolved, unbuilt, tagsOf });
+  const specs = await Promise.all(kept.map((spec) => withVolumes(spec, views.get(deploymentName(spec)))));
+  const there = await readExistingSpecs(client, specs);
   await refuseChangedOwners(
     client,
     specs.filter((spec) => spec.holder === undefined && services.includes(deploymentName(spec))),
@@ -102,7 +106,6 @@ export async function survey(
   const sequence = await sequenceOf(client, specs, services);
   const before = (spec: DeploymentSpec): DeploymentSpec | undefined => views.get(deploymentName(spec))?.spec;
   await options.onMessages?.(currentRemarks(declared, specs, before));
-  const tagsOf = await tagsOfSpecs(client, specs, views, options);
   await refuseUnfinishedDeletions(
     client,
     specs.filter((spec) => !views.has(deploymentName(spec))).flatMap(dataOf),

@@ -72,6 +72,29 @@ export interface ImageDetails extends StoredImage {
   readonly layerDetails: readonly ImageLayer[];
 }
 
+/** The parts of an image's configuration that an apply needs. */
+export interface ImageSummary extends Pick<ImageDetails, "exposedPorts"> {
+  /** The `VOLUME` paths, absolute and normalized. Undefined if an outdated node has read the image. */
+  readonly volumes?: readonly string[];
+}
+
+export function imageSummaryOf({
+  exposedPorts,
+  config,
+}: Pick<ImageDetails, "exposedPorts" | "config">): ImageSummary {
+  return { exposedPorts, volumes: volumePathsOf(config) };
+}
+
+function volumePathsOf({ volumes = [] }: ImageConfig): readonly string[] {
+  return volumes.map((path) => {
+    const parts: string[] = [];
+    for (const part of path.split("/"))
+      if (part === "..") parts.pop();
+      else if (part !== "" && part !== ".") parts.push(part);
+    return `/${parts.join("/")}`;
+  });
+}
+
 export interface PullProgress {
   readonly bytes: number;
   readonly bytesTotal: number;

@@ -10,6 +10,7 @@ import type { Advised } from "../../model/problems/advice.ts";
 import type {
   Image,
   ImageDetails,
+  ImageSummary,
   PruneReport,
   PullProgress,
   StoredImage,
@@ -63,7 +64,7 @@ type ImageResult = Omit<Extract<ImageEvent, { kind: "done" }>, "kind">;
 /** Minimum interval between progress events. */
 const progressIntervalMs = 100;
 const addedMax = 256;
-const exposedPortsTimeoutMs = 10_000;
+const summaryTimeoutMs = 10_000;
 
 export class NodeImages implements ImagesApi {
   readonly standby: StandbyImages;
@@ -108,18 +109,18 @@ export class NodeImages implements ImagesApi {
     return withImageProblems(() => this.#images.inspect(reference));
   }
 
-  async exposedPorts(reference: string): Promise<readonly string[]> {
+  async summary(reference: string): Promise<ImageSummary> {
     const abort = new AbortController();
-    const cancel = this.#clock.at(this.#clock.now() + exposedPortsTimeoutMs, () => abort.abort());
+    const cancel = this.#clock.at(this.#clock.now() + summaryTimeoutMs, () => abort.abort());
     try {
       return await withImageProblems(
         async () =>
-          (await this.#loaded?.resolver.exposedPorts(reference)) ??
-          this.#images.exposedPortsOf(reference, abort.signal),
+          (await this.#loaded?.resolver.summary(reference)) ??
+          this.#images.summaryOf(reference, abort.signal),
       );
     } catch (error) {
       if (!abort.signal.aborted) throw error;
-      const message = `the registry of ${reference} did not respond within ${exposedPortsTimeoutMs / 1_000} s`;
+      const message = `the registry of ${reference} did not respond within ${summaryTimeoutMs / 1_000} s`;
       throw new ProblemError({ code: "unreachable", message }, { cause: error });
     } finally {
       cancel();

@@ -48,8 +48,8 @@ export class MeteredImages implements Images {
     return this.#images.digestOf(...args);
   }
 
-  exposedPortsOf(...args: Parameters<Images["exposedPortsOf"]>): ReturnType<Images["exposedPortsOf"]> {
-    return this.#images.exposedPortsOf(...args);
+  summaryOf(...args: Parameters<Images["summaryOf"]>): ReturnType<Images["summaryOf"]> {
+    return this.#images.summaryOf(...args);
   }
 
   list(): ReturnType<Images["list"]> {

@@ -67,7 +67,7 @@ function imagesWith(ensure: ImageStore["ensure"]): ImageStore & ImageExchange {
     find: async () => image,
     pinOf: missing,
     digestOf: missing,
-    exposedPortsOf: missing,
+    summaryOf: missing,
     list: missing,
     inspect: missing,
     protect: () => {},

@@ -67,10 +67,10 @@ export const storageEndpoints = [
     path: "/v1/images/ports",
     needs: "change",
     summary:
-      "Get the ports that an image exposes, from its registry if it is not on this node. Pulls no layers",
+      "Get an image's exposed ports and VOLUME paths, from its registry if it is not on this node. Pulls no layers",
     takes: query(referenceQuery),
     response: json("imagePorts"),
-    handle: async ({ api, given }) => ({ exposedPorts: await api.images.exposedPorts(given.reference) }),
+    handle: ({ api, given }) => api.images.summary(given.reference),
   }),
   endpoint({
     method: "GET",

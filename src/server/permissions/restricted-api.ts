@@ -277,8 +277,8 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
         ...advise`${{ kind: "list-images" }} lists the images that you may see`,
       });
     },
-    // No filter is needed, because a registry login of a deployment is never used, and ports are no secret.
-    exposedPorts: (reference) => api.exposedPorts(reference),
+    // No filter is needed, because a registry login of a deployment is never used, and ports and paths are no secret.
+    summary: (reference) => api.summary(reference),
     pull: refuse,
     remove: refuse,
     prune: refuse,

@@ -11,7 +11,7 @@ import {
   union,
 } from "valibot";
 import type { ImageEvent } from "../../api/images.ts";
-import type { ImageDetails, PruneReport, StoredImage } from "../../model/images/image.ts";
+import type { ImageDetails, ImageSummary, PruneReport, StoredImage } from "../../model/images/image.ts";
 import type { ResolvedTag } from "../../model/images/pin.ts";
 import type { LoadedImage } from "../../model/images/loaded-image.ts";
 import { countSchema as count } from "../../wire/schemas/scalars.ts";
@@ -69,7 +69,10 @@ const loadedImages: Checked<readonly LoadedImage[]> = array(
   }),
 );
 
-const imagePorts: Checked<Pick<ImageDetails, "exposedPorts">> = strictObject({ exposedPorts: texts });
+const imagePorts: Checked<ImageSummary> = strictObject({
+  exposedPorts: texts,
+  volumes: exactOptional(texts),
+});
 
 const missingBlobs: Checked<{ missing: readonly string[] }> = strictObject({ missing: texts });
 

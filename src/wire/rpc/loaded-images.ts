@@ -28,7 +28,10 @@ export const loadedImageMethods = {
   findLoadedImage: {
     name: "loaded-image.find",
     request: v.object(image),
-    response: v.object({ exposedPorts: v.exactOptional(v.array(textSchema)) }),
+    response: v.object({
+      exposedPorts: v.exactOptional(v.array(textSchema)),
+      volumes: v.exactOptional(v.array(textSchema)),
+    }),
   },
   /** Asks a node to fetch the image from the caller, which repeats the call until `isDone` is set. */
   copyLoadedImage: {

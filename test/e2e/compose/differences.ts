@@ -66,7 +66,3 @@ export const sharesAnonymous = difference(
   "a one-off run is the way to reach a replica's data",
   "the run shares the anonymous volume",
 );
-export const losesImageVolume = difference(
-  "a VOLUME without a mount would tie every service with such an image to one machine",
-  'would destroy the files in "/data"',
-);

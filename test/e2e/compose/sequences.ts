@@ -76,9 +76,10 @@ export const sequences: readonly Sequence[] = [
     up(), save, edit("files", "other"), up(saved, but.refusesNewKey({ exit: "failure", "db container": "kept" }))),
   row("an anonymous volume through an update", files.anonymousVolume, up(), save, edit("app:1", "app:2"), up(saved)),
   row("an image's VOLUME through an update", files.imageVolume,
-    up(), save, edit("app db", "app db fast"), up(saved, but.losesImageVolume(empty))),
+    up(), save, edit("app db", "app db fast"), up(saved)),
   row("an image's VOLUME through a restart", files.imageVolume,
-    up(), save, run("restart db", saved, but.losesImageVolume({ ...empty, ...newDb }))),
+    up(), save, run("restart db", saved, but.restartReplaces(newDb))),
+  row("an image's VOLUME through a stop", files.imageVolume, up(), save, stop(), run("start", saved, but.startReplaces(newDb))),
 
   // Down, stop and restart.
   row("down and up", shop, up(), save, run("down", { ...noWeb, ...noDb }), up(saved)),

@@ -13,10 +13,12 @@
 import type {
   Image,
   ImageDetails,
+  ImageSummary,
   PruneReport,
   PullProgress,
   StoredImage,
 } from "../../../model/images/image.ts";
+import { imageSummaryOf } from "../../../model/images/image.ts";
 import { ownImage } from "../../../model/images/own-image.ts";
 import { chmod, mkdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -107,7 +109,7 @@ export const ociImageStoreDefaults = {
   backoffMaxMs: 10_000,
 } as const satisfies Partial<OciImageStoreOptions>;
 
-const exposedPortsKept = 256;
+const summariesKept = 256;
 
 type EnsureOptions = Parameters<ImageStore["ensure"]>[1];
 interface PullTerms {
@@ -135,7 +137,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
    * Cache of exposed ports by image digest. Docker Hub counts each manifest download against its pull rate
    * limit, and the GitOps add-on queries the ports on every sync.
    */
-  readonly #exposedPorts = new Map<string, readonly string[]>();
+  readonly #summaries = new Map<string, ImageSummary>();
   #use: () => ImageUse = () => ({ references: [], digests: [] });
   #emptiesDevices = (): boolean => false;
   #peers: BlobPeers | undefined;
@@ -289,17 +291,18 @@ export class OciImageStore implements ImageStore, ImageExchange {
     );
   }
 
-  async exposedPortsOf(reference: string, signal: AbortSignal): Promise<readonly string[]> {
-    if ((await this.find(reference)) !== undefined) return (await this.inspect(reference)).exposedPorts;
+  async summaryOf(reference: string, signal: AbortSignal): Promise<ImageSummary> {
+    if ((await this.find(reference)) !== undefined) return imageSummaryOf(await this.inspect(reference));
     const parsed = parseReference(reference);
     return this.#registries.during(async (source) => {
       const digest = parsed.isDigest ? parsed.version : await source.digestOf(parsed, signal);
-      const known = this.#exposedPorts.get(digest);
+      const known = this.#summaries.get(digest);
       if (known !== undefined) return known;
-      const { about } = await this.#puller.configOf(parsed, source, digest, signal);
-      if (this.#exposedPorts.size >= exposedPortsKept) this.#exposedPorts.clear();
-      this.#exposedPorts.set(digest, about.exposedPorts);
-      return about.exposedPorts;
+      const { about, config } = await this.#puller.configOf(parsed, source, digest, signal);
+      const summary = imageSummaryOf({ exposedPorts: about.exposedPorts, config });
+      if (this.#summaries.size >= summariesKept) this.#summaries.clear();
+      this.#summaries.set(digest, summary);
+      return summary;
     });
   }
 

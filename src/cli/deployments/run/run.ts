@@ -2,6 +2,7 @@ import { networkFor, portNotes } from "../../../applying/deployments/notes/ports
 import { editorNotes } from "../../../applying/deployments/notes/editors.ts";
 import { surveyHosts } from "../../../applying/deployments/notes/ingress.ts";
 import { withImagePort } from "../../../applying/deployments/image-ports.ts";
+import { imageVolumeResolver } from "../../../applying/deployments/image-volumes.ts";
 import { scrapeNotes } from "../../../applying/deployments/notes/scraping.ts";
 import { manifestText, shortManifest } from "../../../manifest/manifest-text.ts";
 import type { CliContext } from "../../terminal/console.ts";
@@ -87,7 +88,9 @@ export function registerRun(program: Program, context: CliContext): void {
       return;
     }
     const client = connect(flags, context);
-    const { spec } = await withImagePort(client, written);
+    const { spec: withPort } = await withImagePort(client, written);
+    const withVolumes = imageVolumeResolver(client, { formatTmpfs: (target) => `--tmpfs ${target}` });
+    const spec = await withVolumes(withPort, undefined);
     await refuseUnfinishedDeletions(client, dataOf(spec));
     for (const text of await ownVolumeNotes(client, spec)) await note(text);
     const heldByEditors = await editorNotes(client, [spec], []);

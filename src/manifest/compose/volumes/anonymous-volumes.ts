@@ -1,9 +1,8 @@
 /**
  * Adds a data volume to a well-known database image if the service mounts none.
  *
- * Docker would keep the data in an anonymous volume across updates and restarts, because the image declares a
- * VOLUME. Muster reads a Compose file without access to the image, so it knows only the databases listed
- * here. For any other image, the data in a VOLUME is lost when the replica is replaced.
+ * An apply gives every other `VOLUME` a volume. These paths are fixed, because existing volumes and backups are named
+ * after them, whereas the images declare other paths from version to version, or none.
  */
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { localVolumeMountsOf, type VolumeMount } from "../../../model/deployment/template.ts";
@@ -44,7 +43,7 @@ export function anonymousVolumes(
   return isKept ? [] : [{ from: image, value: ownVolume(place) }];
 }
 
-/** Returns the mounts that the anonymous volumes of a service have become. */
+/** Returns the mounts that the anonymous volumes of a service, and the `VOLUME`s of its image, have become. */
 export function anonymousMountsOf(template: ReplicaTemplate): readonly VolumeMount[] {
   return localVolumeMountsOf(template).filter(({ volume, target }) => volume === ownVolume(target)["volume"]);
 }

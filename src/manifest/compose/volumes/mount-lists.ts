@@ -2,6 +2,7 @@
 
 import { posix } from "node:path";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { ownVolumeMount } from "../../../model/storage/replica-data.ts";
 import { sourceProblem } from "../../schemas/remote-schema.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
 import { describe } from "../../validation/check.ts";
@@ -173,6 +174,5 @@ export function volumeNameOf(name: string): string {
 
 /** Returns a per-replica volume for an anonymous Compose volume. */
 export function ownVolume(target: string): { readonly [key: string]: Written } {
-  const volume = `own-${volumeNameOf(target)}`.slice(0, 60).replace(/-$/, "");
-  return { target, volume, perReplica: "true" };
+  return { target, volume: ownVolumeMount(target).volume, perReplica: "true" };
 }

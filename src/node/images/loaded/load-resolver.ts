@@ -3,7 +3,7 @@ import type { Members } from "../../../core/cohort/messages.ts";
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
 import { isBuild } from "../../../model/images/load-choice.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import type { Image } from "../../../model/images/image.ts";
+import { imageSummaryOf, type Image, type ImageSummary } from "../../../model/images/image.ts";
 import { isTag, shortDigest, type Pin } from "../../../model/images/pin.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
@@ -24,7 +24,7 @@ export interface LoadResolverPorts {
 
 interface Source {
   readonly node: NodeId;
-  readonly exposedPorts: readonly string[];
+  readonly summary: ImageSummary;
 }
 
 const findTimeoutMs = 2_000;
@@ -42,7 +42,7 @@ export class LoadResolver {
     ports.peers.handle(methods.findLoadedImage, async (_from, image) => {
       const reference = digestReference(image);
       if ((await ports.images.find(reference)) === undefined) return {};
-      return { exposedPorts: (await ports.images.inspect(reference)).exposedPorts };
+      return imageSummaryOf(await ports.images.inspect(reference));
     });
   }
 
@@ -133,12 +133,12 @@ export class LoadResolver {
     await this.fetch(entry, [], signal);
   }
 
-  /** Returns a loaded image's `EXPOSE` ports without fetching the image. Rejects with ImageError. */
-  async exposedPorts(reference: string): Promise<readonly string[] | undefined> {
+  /** Describes a loaded image without fetching it. Rejects with ImageError. */
+  async summary(reference: string): Promise<ImageSummary | undefined> {
     const entry = await this.#newest(reference);
     if (entry === undefined) return undefined;
     const [holder] = await this.#query(entry, this.#liveHolders(entry));
-    return (holder ?? (await this.#search(entry))[0])?.exposedPorts;
+    return (holder ?? (await this.#search(entry))[0])?.summary;
   }
 
   /** Returns the other nodes that most likely have layers of `image`: its earlier builds' holders come first. */
@@ -182,7 +182,10 @@ export class LoadResolver {
         .query(methods.findLoadedImage, { reference, digest }, { limit: findBatch })
         .catch(() => ({ rows: [] }));
       if (rows.length > 0)
-        return rows.map(({ member, response }) => ({ node: member.id, exposedPorts: [], ...response }));
+        return rows.map(({ member, response }) => ({
+          node: member.id,
+          summary: { exposedPorts: [], ...response },
+        }));
     }
     throw new ImageError(
       `no reachable machine has the loaded image ${entry.reference} (${shortDigest(entry.digest)}); load it again with ${commandName("load-image")}`,
@@ -199,8 +202,8 @@ export class LoadResolver {
     );
     const responses = await Promise.all(calls.map((call) => call.catch(() => undefined)));
     return nodes.flatMap((node, at) => {
-      const exposedPorts = responses[at]?.exposedPorts;
-      return exposedPorts === undefined ? [] : [{ node, exposedPorts }];
+      const { exposedPorts, ...rest } = responses[at] ?? {};
+      return exposedPorts === undefined ? [] : [{ node, summary: { exposedPorts, ...rest } }];
     });
   }
 
