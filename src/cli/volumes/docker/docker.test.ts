@@ -187,3 +187,16 @@ test("a service with its own copies starts on the imported volume", async () => 
   expect(await node.muster(`volume export copies/db ${join(folder, "out")}`)).toMatchObject({ code: 0 });
   expect(readFileSync(join(folder, "out/rows"), "utf8")).toBe("rows");
 });
+
+test("an export fails if it lacks the volume of an image's VOLUME, and names a command that exports it", async () => {
+  const config = { entrypoint: ["/db"], command: [], env: [], workingDirectory: "/", user: "" };
+  node.world.registry.publish("db", { ...config, volumes: ["/db"] });
+  const { folder, run } = project("unnamed", withFolder.replace("image: web", "image: db"));
+  await run("volume import", "");
+  expect(await run("apply --wait --switch-data")).toMatchObject({ code: 0 });
+  await Bun.$`rm -r ${folder}/data`;
+  const { code, errors } = await run("volume export", "");
+  expect([code, readFileSync(join(folder, "data/photo"), "utf8")]).toEqual([1, "photo"]);
+  expect(errors).toContain("muster volume export unnamed/web/own-db.0 FOLDER");
+  expect(await node.muster(`volume export unnamed/web/own-db.0 ${folder}/db`)).toMatchObject({ code: 0 });
+});

@@ -87,8 +87,15 @@ export async function exportProject(
   );
   await printNotes(context, flags, [
     ...absent.map((volume) => `the fleet has no volume ${volume}, so none was exported`),
-    ...(await omissionsOf(invocation, project)),
+    ...(await laterWriteNotes(invocation, project)),
   ]);
+  // Docker creates an anonymous volume only with its container, and then fills it from the image.
+  if (stored.anonymous.length > 0)
+    throw new CommandFailure({
+      code: "failed",
+      message: `the export lacks ${joined(stored.anonymous)}, which the Compose file does not name`,
+      next: `run muster volume export ${stored.anonymous[0]} FOLDER for each, and mount the folder in the service`,
+    });
 }
 
 const removeFolder = (path: string): Promise<string> => programOutput(["rm", "-rf", "--", path]);
@@ -125,25 +132,14 @@ function refuseOldData(destinations: readonly Directory[]): void {
     });
 }
 
-/** Describes the data that Docker will not have. */
-async function omissionsOf({ client }: Invocation, project: Project): Promise<string[]> {
+async function laterWriteNotes({ client }: Invocation, project: Project): Promise<string[]> {
   const known = new Set([...project.namedVolumes, ...project.folders].map(({ volume }) => volume));
   const running = (await findRunning(client, project.namespace)).filter((spec) =>
     keptVolumesOf(spec).some(({ volume }) => known.has(volume)),
   );
-  return [
-    ...project.specs.flatMap((spec) =>
-      keptVolumesOf(spec)
-        .filter(({ volume }) => !known.has(volume))
-        .map(
-          ({ volume }) =>
-            `the volume ${volume} of ${spec.name} was not exported, because the Compose file does not name it; to get its files, run muster volume export ${spec.namespace}/${spec.name}/${volume} FOLDER`,
-        ),
-    ),
-    ...(running.length === 0
-      ? []
-      : [
-          `the export lacks the later writes of ${joined(running.map(({ name }) => name))}; for a move, run muster stop --all --wait -n ${project.namespace} before the export`,
-        ]),
-  ];
+  return running.length === 0
+    ? []
+    : [
+        `the export lacks the later writes of ${joined(running.map(({ name }) => name))}; for a move, run muster stop --all --wait -n ${project.namespace} before the export`,
+      ];
 }

@@ -48,6 +48,8 @@ export async function readProject(
 export interface StoredVolumes {
   /** A node of each of the project's volumes that the fleet has, by the volume's name. */
   readonly nodes: ReadonlyMap<string, NodeId>;
+  /** The services' anonymous volumes, as `NAMESPACE/SERVICE/VOLUME`. */
+  readonly anonymous: readonly string[];
   /** The names of the nodes that did not respond. */
   readonly unreachable: readonly string[];
 }
@@ -65,7 +67,11 @@ export async function findStored(
       .filter((one) => isSharedVolume(one) || owned.has(`${one.name}/${one.volume}`))
       .map(({ volume }) => [volume, node] as const),
   );
-  return { nodes: new Map(entries), unreachable };
+  const anonymous = nodes
+    .flatMap(({ volumes }) => volumes)
+    .filter((one) => one.namespace === namespace && specs.some(({ name }) => name === one.name))
+    .flatMap(({ name, volume }) => (/^own-.*\.\d+$/.test(volume) ? `${namespace}/${name}/${volume}` : []));
+  return { nodes: new Map(entries), anonymous: [...new Set(anonymous)], unreachable };
 }
 
 /** Returns the specs of the namespace's deployments that have containers. */
