@@ -12,7 +12,7 @@ import type { SeveralWrites, Step } from "./batch-writes.ts";
 import type { FileMessage } from "../kubernetes/files/file-object.ts";
 import type { Change, Write } from "./changes.ts";
 import type { GitCommit } from "../model/deployment/release.ts";
-import type { Changes, ReleaseKey } from "./releases/stored.ts";
+import type { Changes, ReleaseKey, StoredRelease } from "./releases/stored.ts";
 
 /** The state that a write has reached. `accepted` means that the caller did not wait any further. */
 export type Reached = "accepted" | "running" | "completed" | "gone";
@@ -21,6 +21,7 @@ export type Reached = "accepted" | "running" | "completed" | "gone";
 export type AreRunning = (writes: readonly Write[]) => Promise<boolean>;
 
 export interface ReleaseOptions {
+  readonly selection?: StoredRelease["selection"];
   /** Defaults to the caller's name. */
   readonly author?: string | undefined;
   readonly commit?: GitCommit | undefined;

@@ -27,6 +27,7 @@ export async function readReleases(client: MusterClient, key: ApplicationKey): P
       deployments,
       objects,
       source: _source,
+      selection: _selection,
       byEditor: _by,
       isAtomic: _is,
       cannotStart: _cannot,

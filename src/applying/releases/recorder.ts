@@ -45,7 +45,7 @@ export class ReleaseRecorder {
   }
 
   async #begin(key: ApplicationKey, pending: readonly PendingChange[]): Promise<void> {
-    const { isAtomic, commit } = this.#options;
+    const { isAtomic, commit, selection } = this.#options;
     const changes = combined(await Promise.all(pending.map((one) => one.read())));
     const client = isAtomic === true ? this.#client : this.#client.withTimeout(historyTimeoutMs);
     const author = this.#options.author ?? (await client.self()).caller;
@@ -70,6 +70,7 @@ export class ReleaseRecorder {
         : withRelease(await earlierReleases(client, key, stored, changes), {
             ...changes,
             source,
+            selection,
             author,
             commit,
             isAtomic,

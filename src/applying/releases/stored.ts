@@ -48,6 +48,8 @@ const releaseSchema = v.object({
   atMs: count,
   /** Identifies the applied files, so that a repeated apply can continue the release. */
   source: text,
+  /** The variables that select the Compose files of the apply, unless those were the default ones. */
+  selection: v.optional(v.object({ COMPOSE_FILE: text, COMPOSE_ENV_FILES: text })),
   author: text,
   commit: v.optional(v.object({ id: v.string(), subject: text, isDirty: flag })),
   outcome: v.picklist(releaseOutcomes),

@@ -130,6 +130,31 @@ test.each([
   await succeeds("restart web");
 });
 
+test("a one-off run does not replace the files of the last apply with the default ones", async () => {
+  const path = (name: string): string => join(node.directory, name);
+  await project("image: web, environment: { DB: '${DB:-production}' }");
+  await Promise.all([
+    write("more.yaml", "services: { web: { environment: { DB: more } } }"),
+    write("a.env", "DB=a"),
+  ]);
+  const folder = process.cwd();
+  process.chdir(node.directory);
+  try {
+    const unset = { COMPOSE_FILE: undefined };
+    await succeeds("apply --wait -f compose.yaml -f more.yaml", unset);
+    expect((await muster(run, unset)).errors).toContain("COMPOSE_FILE=compose.yaml:more.yaml");
+    expect((await ran("", { COMPOSE_FILE: "compose.yaml:more.yaml" })).env).toContain("DB=more");
+    await succeeds("apply --wait -f compose.yaml --env-file a.env", unset);
+    expect((await muster(run, unset)).errors).toContain("COMPOSE_ENV_FILES=a.env");
+    expect((await ran("", { ...unset, COMPOSE_ENV_FILES: "a.env" })).env).toContain("DB=a");
+    await succeeds("apply --wait", unset);
+    await write("compose.override.yaml", await Bun.file(path("more.yaml")).text());
+    expect((await ran("", unset)).env).toContain("DB=more");
+  } finally {
+    process.chdir(folder);
+  }
+});
+
 test("a one-off run is refused if the files lack the service", async () => {
   await project("image: web");
   await succeeds("apply --wait");

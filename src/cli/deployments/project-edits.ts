@@ -21,6 +21,7 @@ import { withHeldVolumes } from "../../model/storage/held-mounts.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { readFiles } from "./apply/file-flags.ts";
+import { refuseOtherSelection } from "./apply/file-selection.ts";
 import { folderApplication } from "./folder-project.ts";
 
 const fieldsMax = 3;
@@ -45,6 +46,7 @@ export async function editedSource(
 ): Promise<DeploymentView> {
   const project = await projectOf(context, [view]);
   if (project === undefined) return view;
+  await refuseOtherSelection(context, client, view.spec);
   const written = serviceIn(project, view);
   if (written === undefined)
     throw new ProblemError({

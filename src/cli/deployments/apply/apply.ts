@@ -19,6 +19,7 @@ import {
   pullOption,
   readChosen,
 } from "./file-flags.ts";
+import { selectionOf } from "./file-selection.ts";
 import { printOrphanNotes } from "./notes.ts";
 import { prepareGitopsNotes } from "../gitops-notes.ts";
 import { printCrashOutput } from "../status/crash-output.ts";
@@ -94,7 +95,12 @@ export function registerApply(program: Program, context: CliContext): void {
       };
       const applyOptions: ApplyOptions = {
         ...options,
-        release: { author: await authorOf(context, client), commit, isAtomic: options.atomic },
+        release: {
+          author: await authorOf(context, client),
+          commit,
+          isAtomic: options.atomic,
+          selection: declared.composed && selectionOf(flags, context),
+        },
         built,
         areRunning,
         onMessages,
