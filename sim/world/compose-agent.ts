@@ -1,6 +1,7 @@
 /** Builds the production agent from a simulated machine's in-memory adapters, as `src/node/compose.ts` does from real ones. */
 import { basename, dirname } from "node:path";
 import { asCause } from "../../src/model/causes/cause.ts";
+import { prepareVmsCommand } from "../../src/model/problems/advice-text.ts";
 import { MemoryFabric } from "../../src/adapters/fabrics/memory-fabric.ts";
 import { MemoryOverlay } from "../../src/adapters/fabrics/memory-overlay.ts";
 import type { MemoryRegistry } from "../../src/adapters/images/memory-image-store.ts";
@@ -141,7 +142,10 @@ export function composeAgent(world: SharedWorld, node: SimulatedNode, logger: Lo
       store: doubles?.store?.(store, node) ?? store,
       runtime: doubles?.runtime?.(runtime, node) ?? runtime,
       ...(node.runtimes === undefined ? {} : { detectRuntimes: () => node.runtimes ?? [] }),
-      vmMountProblem: () => (node.hasOldVirtiofsd === true ? causeText("virtiofsd-old") : undefined),
+      vmMountProblem: () =>
+        node.hasOldVirtiofsd === true
+          ? causeText("virtiofsd-old", { command: prepareVmsCommand })
+          : undefined,
       detectDevices: () => ({ usable: node.cdiDevices ?? [], unusable: new Map(), invalidFiles: [] }),
       guard: node.guard,
       images: doubles?.images?.(images, node) ?? images,

@@ -74,7 +74,7 @@ export const schedulingRows = {
   "path-missing": "there is no {path:text}",
   "cdi-unavailable": "the CDI device {device} is not available: {problem:text}",
   "virtiofsd-old":
-    "QEMU's old virtiofsd would corrupt files in a VM's writable mounts; run muster vm prepare on that machine, or install virtiofsd 1.10 or later",
+    "QEMU's old virtiofsd would corrupt files in a VM's writable mounts; run {command:text} on that machine, or install virtiofsd 1.10 or later",
   "own-address": "{address} is the machine's own address",
   "network-address": "{address} is the network address of its subnet",
   "broadcast-address": "{address} is the broadcast address of its subnet",

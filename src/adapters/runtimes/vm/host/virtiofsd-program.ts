@@ -7,6 +7,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { causeText, type Cause } from "../../../../model/causes/cause.ts";
+import { prepareVmsCommand } from "../../../../model/problems/advice-text.ts";
 
 export const standaloneVirtiofsd = "/usr/libexec/virtiofsd";
 export const qemuVirtiofsd = "/usr/lib/qemu/virtiofsd";
@@ -23,5 +24,7 @@ export function findVirtiofsd(guestDirectory: string): readonly string[] | undef
 
 /** Returns why the machine's VMs cannot have writable mounts, if they cannot. */
 export function writableMountProblem(guestDirectory: string): Cause | undefined {
-  return findVirtiofsd(guestDirectory)?.[0] === qemuVirtiofsd ? causeText("virtiofsd-old") : undefined;
+  return findVirtiofsd(guestDirectory)?.[0] === qemuVirtiofsd
+    ? causeText("virtiofsd-old", { command: prepareVmsCommand })
+    : undefined;
 }
