@@ -12,7 +12,9 @@ import { singleContainer } from "../../src/model/deployment/template.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
 const template = singleContainer({ image: "web" });
-const mounts = [{ kind: "volume", volume: "data", target: "/data", readOnly: false }] as const;
+const mounts = [
+  { kind: "volume", volume: "data", target: "/data", readOnly: false, perReplica: true },
+] as const;
 const specs: readonly Omit<DeploymentSpec, "namespace">[] = [
   { name: "db", replicas: 2, template: singleContainer({ image: "web", mounts }) },
   { name: "each", replicas: 1, template, place: { everywhere: true } },

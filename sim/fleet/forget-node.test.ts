@@ -86,7 +86,11 @@ test("a deployment without a leader when a node is forgotten abandons its data o
   const fleet = await fleetOf(3);
   const [asked, lost, away] = [fleet.node(1), fleet.node(2), fleet.node(3)];
   const { deployments } = defined(asked.agent, "an agent");
-  const declared = deployments.declare({ ...spec, replicas: 3 }, { requestId: "declare", createOnly: false });
+  const template = singleContainer({ image: "web", mounts: [{ ...mounts[0], perReplica: true }] });
+  const declared = deployments.declare(
+    { ...key, replicas: 3, template },
+    { requestId: "declare", createOnly: false },
+  );
   assert((await fleet.settle(declared, 20_000))?.ok === true, "it is declared");
   await fleet.run(5_000);
   expect(new Set(fleet.running().map(({ node }) => node)).size).toBe(3);

@@ -265,12 +265,13 @@ describe("plan", () => {
   test("reports what would be created, changed or kept, and changes nothing", async () => {
     await muster(["apply", "-f", "-"], {
       input: manifest(
-        'env: {A: x, B: y}\nmounts: [data:/data]\nfiles: [{path: /f, content: "a\\nb\\nc\\n"}]\n',
+        'env: {A: x, B: y}\nmounts: [{volume: data, target: /data, perReplica: true}]\nfiles: [{path: /f, content: "a\\nb\\nc\\n"}]\n',
       ),
     });
     const before = declared();
     const changed =
-      "name: web\nimage: nginx:1.27\nreplicas: 3\nenv: {A: x, C: ''}\nmounts: [data:/data:ro]\n" +
+      "name: web\nimage: nginx:1.27\nreplicas: 3\nenv: {A: x, C: ''}\n" +
+      "mounts: [{volume: data, target: /data, perReplica: true, readOnly: true}]\n" +
       'files: [{path: /f, content: "a\\nB\\n"}]\n---\nname: db\nimage: db\nreplicas: 0\n';
     const { code, out } = await muster(["plan", "-f", "-", "--values"], { input: changed });
     expect([code, out]).toEqual([

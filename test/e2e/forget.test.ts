@@ -27,7 +27,9 @@ describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
     };
     const applied = await fleet.withInput("n1", JSON.stringify(web), "apply", "-f", "-", "--wait");
     expect(applied).toMatchObject({ code: 0 });
-    await fleet.text("n1", "run", fleet.image, "--wait", "-r", "4", "--name", "store", "-v", "data:/data");
+    const mounts = [{ volume: "data", target: "/data", perReplica: true }];
+    const store = JSON.stringify({ name: "store", image: fleet.image, replicas: 4, mounts });
+    expect(await fleet.withInput("n1", store, "apply", "-f", "-", "--wait")).toMatchObject({ code: 0 });
     for (const machine of ["n3", "n4"]) {
       await fleet.lab("kill", machine);
       await fleet.untilDead("n1", machine);

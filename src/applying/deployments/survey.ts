@@ -40,6 +40,7 @@ import { sharedDirectoryNotes } from "./notes/shared-directories.ts";
 import { editorNotes } from "./notes/editors.ts";
 import { guestNotes } from "./notes/guests.ts";
 import { refuseRenamedVolumes } from "./renamed-volumes.ts";
+import { refuseSplitVolumes } from "./split-volumes.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
 import { ignoreNotFound, ignoreRefusal } from "../../model/problems/problem.ts";
 import { currentRemarks } from "./notes/remarks.ts";
@@ -85,6 +86,7 @@ export async function survey(
     ),
   );
   const network = await networkFor(client, kept);
+  await refuseSplitVolumes(client, kept, views);
   const left = await findOrphans(client, declared, options.prune === true);
   const unchecked = kept.filter((spec) => declared.resolved?.workloads.has(deploymentName(spec)) !== true);
   await refuseForbidden(client, [

@@ -16,6 +16,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Instant, Machine } from "../machine.ts";
 import { applyCommand } from "./log/apply.ts";
 import { asLogged, dataFlags } from "./log/entry-flags.ts";
+import { changeProblem } from "./leader/change-checks.ts";
 import type { OwnChange } from "./log/commands.ts";
 import { fleetOf, outdatedNodeNames, nodeName, type KnownFleet } from "./fleet.ts";
 import type { CohortEffect, CohortInput, VoterChange } from "./messages.ts";
@@ -277,6 +278,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     if (this.#waiting.has(requestId)) return;
     const behind = outdatedNodeNames(this.#fleet ?? emptyFleet, protocolOfChange(change));
     if (behind.length > 0) return this.#reply(requestId, refused(behindProblem(behind)));
+    const problem = this.#state && changeProblem(this.#state, change);
+    if (problem !== undefined) return this.#reply(requestId, refused(problem));
     if (this.#waiting.size >= waitingRequestsMax)
       return this.#refuse(requestId, "too-many-requests", {
         message: `the deployment already has ${waitingRequestsMax} pending requests, which is the limit`,

@@ -236,7 +236,8 @@ const longMount = v.pipe(
     perReplica: v.optional(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
-        meaning: "Gives each replica its own volume. If false, replicas on the same node share the volume.",
+        meaning:
+          "Gives each replica its own volume. Several replicas need `perReplica`, `shared` or `cache` on a writable local volume.",
         example: "true",
       }),
       "false",

@@ -112,7 +112,7 @@ export type Mount =
        * replica stays on the node that has its data.
        */
       readonly cache?: true;
-      /** Each replica gets its own volume. By default, the replicas on one node share one volume. */
+      /** Each replica gets its own volume. See storage/split-volumes.ts for several replicas without it. */
       readonly perReplica?: true;
       /** The volume is in a storage system, and a CSI driver mounts it. */
       readonly csi?: CsiSource;

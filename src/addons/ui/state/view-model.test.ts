@@ -86,7 +86,9 @@ test("after a node is lost, the view model agrees with ps and contains no secret
     waitFor(what, async () => [viewModelOf(state, 0)].find(isSo));
   try {
     await node.muster("run web --name web --replicas 3 --env WORD=hunter2 --wait -- /web hunter2");
-    await node.muster("run web --name db -n shop --replicas 3 --volume data:/data --wait");
+    const manifest =
+      "{name: db, image: web, replicas: 3, mounts: [{volume: data, target: /data, perReplica: true}]}";
+    await node.muster("apply -f - -n shop --wait", manifest);
     const well = await seen(
       "all run",
       ({ headline, promises }) => headline === "All deployments are healthy." && promises.length === 6,

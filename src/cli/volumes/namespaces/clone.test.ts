@@ -155,11 +155,13 @@ test("a target may share or replicate a volume unlike its source", async () => {
 });
 
 test("replicas with a volume of the same name get separate nodes", async () => {
-  const pair = "{name: db, image: web, replicas: 2, mounts: [data:/data], place: {on: [runs!=db]}}";
+  const pair = "{name: db, image: web, mounts: [data:/data], place: {everywhere: true}}";
   await root.apply("pair", [pair]);
   await root.run("volume clone --all pair seed-pair");
   const { cloned } = JSON.parse(await ci.run("volume clone --all seed-pair pr-pair --json"));
-  expect(new Set(cloned.map(({ nodeName }: { nodeName: string }) => nodeName)).size).toBe(2);
+  expect(new Set(cloned.map(({ nodeName }: { nodeName: string }) => nodeName)).size).toBe(
+    node.world.nodes.length,
+  );
   await ci.apply("pr-pair", [pair]);
 });
 

@@ -20,7 +20,7 @@ beforeAll(async () => {
   await root.apply("near", [service("db", "n2")]);
   await root.apply("split", [service("db", "n2"), service("files", "n3")]);
   await root.apply("pair", [
-    "{name: db, image: web, replicas: 3, mounts: [data:/data], place: {on: [runs!=db]}}",
+    "{name: db, image: web, replicas: 3, mounts: [{volume: data, target: /data, perReplica: true}], place: {on: [runs!=db]}}",
   ]);
   for (const name of ["near", "split", "pair"]) await root.run(`volume clone --all ${name} seed-${name}`);
   await ci.apply("pr-near", [service("db", "n2")]);

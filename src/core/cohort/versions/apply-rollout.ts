@@ -18,6 +18,7 @@ import { templateToReturnTo } from "./embedded-configs.ts";
 import { rolledBack, conflictProblem } from "../storage/spec-rules.ts";
 
 type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
+type Versions = Pick<CohortState, "spec" | "rollout" | "job">;
 
 /** Rolls a failed version back to the last one that ran, unless `onFailure` says otherwise. */
 export function applyFailed(draft: Draft, { templateHash, cause, resetsOrder }: Change<"failed">): void {
@@ -126,7 +127,7 @@ export function resume(draft: Draft): boolean {
  * unless the version or its latest run failed. A version without a run (never due, or dropped from the run
  * history) also counts as working.
  */
-function lastGood({ rollout, job }: Draft): FormerVersion | undefined {
+function lastGood({ rollout, job }: Versions): FormerVersion | undefined {
   if (job === undefined) return lastThatRan(rollout);
   return rollout?.former.findLast(({ templateHash, outcome }) => {
     const run = runOfTemplate(job, templateHash);
@@ -135,7 +136,7 @@ function lastGood({ rollout, job }: Draft): FormerVersion | undefined {
 }
 
 /** Returns the target of a manual rollback: version `to`, or else the last one that ran. */
-export function formerVersion(draft: Draft, to: number | undefined): Outcome<FormerVersion, Problem> {
+export function formerVersion(draft: Versions, to: number | undefined): Outcome<FormerVersion, Problem> {
   const { rollout, spec } = draft;
   const found = to === undefined ? lastGood(draft) : rollout?.former.find(({ version }) => version === to);
   if (found !== undefined) return ok(found);

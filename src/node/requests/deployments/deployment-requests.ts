@@ -93,6 +93,7 @@ import { reserveStop } from "../../cohorts/reserve-stop.ts";
 import type { SecretKeys } from "../../fleet/trust/secret-keys.ts";
 import { hasSecrets } from "../../../model/container/secret-file.ts";
 import type { ReadOptions } from "../../../api/reads.ts";
+import { splitProblem } from "../../../model/storage/split-volumes.ts";
 import { checkClient } from "../../peers/deadlines.ts";
 
 interface OwnPorts
@@ -290,10 +291,14 @@ export class DeploymentRequests implements DeploymentsApi {
     const sealed = await this.sealed(declared, caller);
     if (!sealed.ok) return sealed;
     const spec = await withNodeCount(this.#ports, declared);
+    const found = await this.inspect(spec);
     const problem =
       this.#acceptanceProblem(spec) ??
+      (found.ok || found.error.code === "not-found"
+        ? splitProblem(spec, found.ok ? found.value : undefined)
+        : undefined) ??
       (await this.#admission.check(spec, caller)) ??
-      (await placementProblem(this.#ports, spec, await this.inspect(spec)));
+      (await placementProblem(this.#ports, spec, found));
     return problem === undefined ? ok({}) : refused(problem);
   }
 

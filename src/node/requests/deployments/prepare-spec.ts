@@ -5,6 +5,7 @@ import { declarationProblem } from "../../../model/permissions/confinement.ts";
 import { refused, ok, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { splitProblem } from "../../../model/storage/split-volumes.ts";
 import { deploymentIdOf, templateHashOf } from "../../../wire/encoding/digest.ts";
 import { omitsContent, reusingCiphertexts, sealedSpec } from "../../cohorts/specs/sealed-spec.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
@@ -17,7 +18,7 @@ import type { WithDeadline } from "../../cohorts/routing/write-deadline.ts";
 type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kind" | "createOnly">;
 
 /**
- * Checks permissions, seals secret files, converts volumes that become shared, and pins images.
+ * Checks permissions and volumes, seals secret files, converts volumes that become shared, and pins images.
  *
  * `current` is `absent` for a new deployment. It is `unread` for a create-only request to an existing cohort,
  * which cannot change the deployment and therefore must not convert its volumes.
@@ -33,6 +34,8 @@ export async function prepareSpec(
   // again when it applies the entry.
   const denial = current === "unread" ? undefined : declarationProblem(options, declared, held?.spec);
   if (denial !== undefined) return refused(denial);
+  const split = current === "unread" ? undefined : splitProblem(declared, held);
+  if (split !== undefined) return refused(split);
   const seal = reusingCiphertexts(ports.seal, declared, held);
   const sealed = sealedSpec(declared, omitsContent(declared) ? held?.spec : undefined, seal, options);
   if (!sealed.ok) return sealed;
