@@ -173,3 +173,13 @@ test.each<[string, (spec: DeploymentSpec) => DeploymentSpec]>([
   await declare(change(specOf()));
   expect([running().length, await reported(), await volumes()]).toEqual([1, [undefined], []]);
 });
+
+test("the files leave the replicated volume when a rollback removes both the mount and the copies", async () => {
+  await boot(3);
+  await declare(specOf());
+  files()?.set("row", "kept");
+  await declare(specOf({ mounts: [ownMount], copies: "2", storage: "1Gi" }));
+  expect(await volumes()).toEqual([]);
+  await declare(specOf());
+  expect(files()?.get("row")).toBe("kept");
+});

@@ -85,7 +85,8 @@ export function imageSummaryOf({
   return { exposedPorts, volumes: volumePathsOf(config) };
 }
 
-function volumePathsOf({ volumes = [] }: ImageConfig): readonly string[] {
+/** Returns the `VOLUME` paths, absolute and normalized. */
+export function volumePathsOf({ volumes = [] }: ImageConfig): readonly string[] {
   return volumes.map((path) => {
     const parts: string[] = [];
     for (const part of path.split("/"))

@@ -31,9 +31,12 @@ export interface Mounts {
   stall: { readonly of: "container" | "unmount"; readonly since: Instant } | undefined;
 }
 
-/** Returns undefined for a replica without volumes. Only the node knows whether a volume needs a mount. */
+/**
+ * Returns undefined for a replica without volumes. Only the node knows whether a volume needs a mount, and whether it
+ * adds a volume for the image whose files must be exported first.
+ */
 export function createMounts({ terms }: PromiseEntry): Mounts | undefined {
-  if (allVolumeMountsOf(terms.template).length === 0) return undefined;
+  if (allVolumeMountsOf(terms.template).length === 0 && terms.mustExport !== true) return undefined;
   return {
     state: "none",
     inFlight: undefined,

@@ -37,7 +37,7 @@ import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
 import { VolumeError, type VolumeStore, type VolumeUser } from "../../../ports/volume-store.ts";
 import type { VolumeCopier } from "../../../ports/volume-copier.ts";
 import { imageVolumeMountsOf } from "../../../model/storage/replica-data.ts";
-import { termsOfAddedMount, unnamedDataOf } from "../spec/image-volumes.ts";
+import { termsWithAddedMounts, unnamedDataOf } from "../spec/image-volumes.ts";
 import { withApiSocket, type ApiSockets } from "./api-sockets.ts";
 import { containerSpecOf } from "../spec/container-spec.ts";
 import { withoutDeviceFiles } from "../spec/device-files.ts";
@@ -290,7 +290,7 @@ export class InstanceSteps {
     const mounted = new Map<string, string>();
     const user = this.#userOf(terms);
     for (const mount of volumeMountsOf(run.template)) {
-      const owning = added.includes(mount) ? termsOfAddedMount(terms, mount) : terms;
+      const owning = added.includes(mount) ? termsWithAddedMounts(terms, added) : terms;
       const directory = await this.#ports.mounts.directory(owning, mount);
       if (directory !== undefined) mounted.set(mount.target, directory);
       const place = placeOfVolume(terms, mount);

@@ -9,6 +9,7 @@ import type { Logger } from "../../../ports/logger.ts";
 import { MachineMountError, type MounterHost, type VolumeMounter } from "./volume-mounter.ts";
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
 import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
+import { addedMountsOf, termsWithAddedMounts } from "../spec/image-volumes.ts";
 
 export interface MountStepsPorts {
   readonly runtime: Pick<ContainerRuntime, "releaseVolumes">;
@@ -75,8 +76,12 @@ export class MountSteps implements MounterHost {
     return undefined;
   }
 
-  async run({ action, terms }: MountEffect): Promise<void> {
-    const { feed } = this.#ports;
+  async run({ action, terms: declared }: MountEffect): Promise<void> {
+    const { feed, get } = this.#ports;
+    const entry = get(declared.id);
+    // An earlier template may have put the files of an added volume into a replicated copy.
+    const added = entry === undefined || declared.template.copies !== undefined ? [] : addedMountsOf(entry);
+    const terms = added.length === 0 ? declared : termsWithAddedMounts(declared, added);
     const promise = terms.id;
     if (action === "cancel") return this.#mounting.get(promise)?.abort();
     if (action === "abort-io") return this.#abort(terms);

@@ -2,14 +2,13 @@
  * The volumes that a node mounts at the `VOLUME` paths of an image for which the template has no mount. A later
  * template with these mounts finds the same volumes (model/storage/replica-data.ts).
  */
-import { posix } from "node:path";
 import type { PromiseTableRecord } from "../../../core/supervisor/promises/records.ts";
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { kubernetesKindLabel } from "../../../model/container/labels.ts";
 import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
-import type { VolumeMount } from "../../../model/deployment/template.ts";
-import type { Image } from "../../../model/images/image.ts";
+import { mainContainer, type VolumeMount } from "../../../model/deployment/template.ts";
+import { volumePathsOf, type Image } from "../../../model/images/image.ts";
 import { pinnedReference } from "../../../model/images/pin.ts";
 import { runtimeKindOf, supports } from "../../../model/runtimes/runtime-table.ts";
 import { imageVolumeMountsOf } from "../../../model/storage/replica-data.ts";
@@ -34,9 +33,7 @@ export function unnamedDataOf(
   { config }: Image,
 ): readonly string[] {
   if (!keepsImageVolumes(terms, container)) return [];
-  const paths = (config.volumes ?? [])
-    .map((path) => posix.resolve("/", path))
-    .filter((path) => path.length <= pathBytesMax && !path.includes("\0"));
+  const paths = volumePathsOf(config).filter((path) => path.length <= pathBytesMax && !path.includes("\0"));
   return imageVolumeMountsOf(terms.template, container, paths).map(({ target }) => target);
 }
 
@@ -54,10 +51,14 @@ export function addedMountsOf({
   );
 }
 
-/** Returns terms under which `mount` is a plain volume, even if the template's own volumes are replicated. */
-export function termsOfAddedMount(terms: PromiseTerms, mount: VolumeMount): PromiseTerms {
+/**
+ * Returns the terms that a `VolumeMounter` gets for the added mounts. They have no `copies`, because an added volume is
+ * plain even if the template's own volumes are replicated.
+ */
+export function termsWithAddedMounts(terms: PromiseTerms, added: readonly VolumeMount[]): PromiseTerms {
   const { copies: _copies, ...template } = terms.template;
-  const containers = template.containers.map((one) => ({ ...one, mounts: [...one.mounts, mount] }));
+  const main = mainContainer(terms.template);
+  const containers = template.containers.with(0, { ...main, mounts: [...main.mounts, ...added] });
   return { ...terms, template: { ...template, containers } };
 }
 
