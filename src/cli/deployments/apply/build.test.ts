@@ -106,3 +106,13 @@ test("plan --build leaves a host's port open until the first build", async () =>
   await buildsAfter("apply --build", "first");
   expect(await muster("plan --build")).toMatchObject({ code: 0 });
 });
+
+test("a VOLUME that a new build adds gets a volume, which a plan before the next build keeps", async () => {
+  await buildsAfter("apply --build", "first");
+  saved = saved.replace('"env":[]', '"volumes":["/data"],"env":[]');
+  await buildsAfter("apply --build", "second");
+  expect((await muster("inspect shop/web --manifest")).out).toContain("own-data");
+  compose("environment: {A: b}");
+  const { out } = await muster("plan --build");
+  expect([out.includes("env.A"), out.includes("mounts")]).toEqual([true, false]);
+});

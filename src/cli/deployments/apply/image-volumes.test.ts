@@ -47,6 +47,13 @@ test("each main container and sidecar gets its own volume from one read, and an 
   expect(reads).toHaveBeenCalledTimes(1);
 });
 
+test("a deleted service finds its volume again", async () => {
+  await compose("again", { image: "redis" }, {}, "apply --wait");
+  await node.muster("delete again/app --wait");
+  const { out, errors } = await compose("again", { image: "redis" });
+  expect(out + errors).toContain("the anonymous volume at /data has its files from before");
+});
+
 test("a job gets no volume", async () => {
   await manifest("job", { image: "redis", entrypoint: ["/job"], job: { schedule: "0 0 1 1 *" } });
   expect(await mountsOf("job")).toEqual([]);
