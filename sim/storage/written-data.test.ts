@@ -12,7 +12,6 @@ import { agent, bootWorld, closeWorld, world } from "./harness.ts";
 
 afterEach(closeWorld);
 
-
 type Deploy = (release: number) => Promise<void>;
 
 async function must(words: string, input?: string): Promise<void> {
@@ -36,7 +35,9 @@ const withoutMount: Deploy = async (release) => {
 
 const places: Record<string, Deploy> = {
   "a volume": manifest("image: web, mounts: [{volume: data, target: /data}]"),
-  "a volume of each replica": manifest("image: web, mounts: [{volume: data, target: /data, perReplica: true}]"),
+  "a volume of each replica": manifest(
+    "image: web, mounts: [{volume: data, target: /data, perReplica: true}]",
+  ),
   "a shared volume": manifest("image: web, mounts: [{volume: data, target: /data, shared: true}]"),
   "a host folder": manifest("image: web, mounts: [/srv/data:/data]"),
   "a host file": manifest("image: web, mounts: [/srv/app.db:/data]"),
@@ -57,7 +58,9 @@ const containers = () =>
   world.nodes
     .filter(({ isPowered }) => isPowered)
     .flatMap((node) => [...node.machine.all()].map((container) => ({ node, ...container })))
-    .filter(({ spec, status }) => status.phase === "running" && spec.labels[deploymentLabel] === "default/db");
+    .filter(
+      ({ spec, status }) => status.phase === "running" && spec.labels[deploymentLabel] === "default/db",
+    );
 
 async function running(): Promise<ReturnType<typeof containers>[number]> {
   assert(await world.until(() => containers().length === 1, 120_000), "one replica runs");
@@ -135,7 +138,9 @@ function fileLookup(): (container: ReturnType<typeof containers>[number]) => Map
 
 describe.each(Object.entries(places))("a file in %s", (_place, deploy) => {
   // Like `docker compose down`, a deletion ends the tie to a volume that no spec has named.
-  const cells = Object.entries(operations).filter(([name]) => deploy !== withoutMount || !/deletion/.test(name));
+  const cells = Object.entries(operations).filter(
+    ([name]) => deploy !== withoutMount || !/deletion/.test(name),
+  );
 
   test.each(cells)("is still there after %s", async (_operation, operate) => {
     const first = await deployed(deploy);
@@ -201,23 +206,26 @@ test("a user can abandon a host folder on a running machine once the service is 
   expect((await running()).node).not.toBe(node);
 });
 
-test.each(["stop", "delete"])("a replica that got its volume in a higher slot finds it after %s", async (verb) => {
-  const [stateless, stateful] = ["", ", mounts: [{volume: data, target: /data, perReplica: true}]"].map(
-    (mounts) => manifest(`image: web${mounts}`),
-  );
-  await deployed(stateless);
-  await stateless(2);
-  await running();
-  await stateful(3);
-  const first = await running();
-  expect(first.spec.labels[replicaLabel]).toBe("1");
-  const filesOf = fileLookup();
-  filesOf(first).set("orders", "1");
-  await must(`${verb} db --wait`);
-  await stateful(3);
-  if (verb === "stop") await must("scale db 1");
-  expect(filesOf(await running()).get("orders")).toBe("1");
-});
+test.each(["stop", "delete"])(
+  "a replica that got its volume in a higher slot finds it after %s",
+  async (verb) => {
+    const [stateless, stateful] = ["", ", mounts: [{volume: data, target: /data, perReplica: true}]"].map(
+      (mounts) => manifest(`image: web${mounts}`),
+    );
+    await deployed(stateless);
+    await stateless(2);
+    await running();
+    await stateful(3);
+    const first = await running();
+    expect(first.spec.labels[replicaLabel]).toBe("1");
+    const filesOf = fileLookup();
+    filesOf(first).set("orders", "1");
+    await must(`${verb} db --wait`);
+    await stateful(3);
+    if (verb === "stop") await must("scale db 1");
+    expect(filesOf(await running()).get("orders")).toBe("1");
+  },
+);
 
 test("a replica that ran before protocol 7 is tied to its files once the last machine is upgraded", async () => {
   const restartAs = async (newest: number): Promise<void> => {

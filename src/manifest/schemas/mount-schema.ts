@@ -111,7 +111,8 @@ const longMount = v.pipe(
     bind: v.optional(
       field(parsedText("an absolute path", parsePath), {
         type: "absolute path",
-        meaning: "Host path to bind-mount. The replica is scheduled on a node where the path exists.",
+        meaning:
+          "Host path to bind-mount. The replica is scheduled on a node where the path exists, and stays there if it can write data to it.",
         example: "/srv/www",
       }),
     ),

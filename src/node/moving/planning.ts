@@ -149,7 +149,7 @@ export function assertMovable(view: DeploymentView, { isConfined }: Confinement)
     throw new ProblemError({
       code: "conflict",
       message: `${deployment} has data in ${paths.join(", ")}, which is not in a mounted volume and cannot move`,
-      next: `see ${manualCommand("guides/volumes")} for the steps that turn those files into a volume`,
+      next: `see ${manualCommand("reference/volumes")} for the steps that turn those files into a volume`,
     });
 }
 
