@@ -66,7 +66,7 @@ test("users can move, list and remove data only in their namespaces, and editors
   try {
     await node.muster("run web --name db -n bank -v data:/data --wait");
     await node.muster("run web --name db -n shop -v data:/data --wait");
-    await node.muster("run web --name host -n shop -v data:/data -v /etc:/host --wait");
+    await node.muster("run web --name host -n shop -v data:/data -v /etc:/host:ro --wait");
     const foreign = JSON.parse((await node.muster("volume move bank/db --json")).out).moves[0];
     await expect(editor.client.beginMove({ namespace: "bank", name: "db" })).rejects.toMatchObject({
       problem: { code: "forbidden" },
