@@ -48,8 +48,6 @@ export interface ApplyOptions {
    * is pruned, and the caller must report why.
    */
   readonly areRunning?: (writes: readonly Write[], releases: readonly ReleaseKey[]) => Promise<boolean>;
-  /** Records each mount that gets other data, so that no undo returns to the earlier data. */
-  readonly switchData?: true;
   /** Resolves all image tags again, and updates deployments whose tags point to new images. */
   readonly pull?: "always";
   /** The digests of images that were just built and loaded, by canonical name. Deployments are updated to them. */

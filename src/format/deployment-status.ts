@@ -32,6 +32,7 @@ import {
 } from "./volume-names.ts";
 import { formatFreeDisk, formatResourceSymptom } from "./resource-warnings.ts";
 import { isShortId } from "../model/ids.ts";
+import { formatWaysBack } from "./ways-back.ts";
 import { closedPortsWarning } from "../model/deployment/closed-ports.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
@@ -179,7 +180,7 @@ function isAboutVersions(problem: DeploymentProblem): boolean {
 }
 
 /**
- * Formats problems without hints. Problems with volumes keep their hint, because the fix is hard to guess.
+ * Formats problems without hints. Problems with data keep their hint, because the fix is hard to guess.
  */
 export function formatBriefProblems(
   key: Key,
@@ -187,7 +188,7 @@ export function formatBriefProblems(
   format = formatSymptom,
 ): readonly string[] {
   return summary(problems, (one) => format(one, key.name)).map(({ problem, what }) =>
-    "volumes" in problem ? `${what}; ${formatProblem(key, problem).next}` : what,
+    "volumes" in problem || "hasNewerData" in problem ? `${what}; ${formatProblem(key, problem).next}` : what,
   );
 }
 
@@ -320,6 +321,8 @@ function formatVersionFailure(
 ): string {
   const cause = wordedFor(subject, formatReason(symptom.cause));
   if (symptom.wasHeld === true) return `update to version ${symptom.version} cancelled: ${cause}`;
+  if (symptom.hasNewerData === true)
+    return `version ${symptom.version} failed and ${symptom.isRetried === true ? "was not rolled back, because it may have changed the data" : "is paused, and may have changed the data"}: ${cause}`;
   if (symptom.isRetried === true)
     return `version ${symptom.version} failed and is still being tried: ${cause}`;
   return `version ${symptom.version} failed and ${symptom.isTakenBack ? "was rolled back" : "is paused"}: ${cause}`;
@@ -379,6 +382,8 @@ export function formatHelp(key: Key, help: SuggestedFix): string {
       return "fix the spec and apply it again";
     case "declare-working":
       return "apply a version that works";
+    case "go-back":
+      return formatWaysBack(key);
     case "apply-again":
       return "fix the dependency, then apply both deployments again";
     case "apply-missing":

@@ -319,6 +319,10 @@ export interface FormerVersionView extends TemplateUse {
   readonly machineAccess?: readonly OpenEnum<MachineAccess>[];
   /** A privilege that only operators may add, and that the current version lacks. */
   readonly addedPrivilege?: string;
+  /** A later version has run with another image or mount on writable data, so only a user returns to this one. */
+  readonly hasNewerData?: true;
+  /** This version mounts other data than the one that the deployment has served since, so a rollback is refused. */
+  readonly hasOtherData?: true;
   /** The resources that one replica counts towards a quota. */
   readonly limits?: ReplicaLimits;
   /** The resources that one replica reserves. */

@@ -107,7 +107,7 @@ async function undo(
 ): Promise<void> {
   const { number, cause } = failure;
   await save({ watch: { ...watch, undo: failure } }, true);
-  const options = { from: number, to: number - 1, mustStart: true, author: releaseAuthor, cause };
+  const options = { from: number, to: number - 1, isAutomatic: true, author: releaseAuthor, cause };
   const key = { ...self, application: self.name };
   const { plan, refusals } = await undoRelease(client, key, options).catch((error: unknown) => ({
     plan: undefined,

@@ -72,6 +72,9 @@ function failureOf(view: DeploymentView, version: string, isOther: boolean): str
   // it started, and a restart that was rolled back to the same template.
   const isOwn =
     failure !== undefined && failure.wasHeld !== true && baseHash(failure.templateHash) === version;
+  const back = view.rollout?.former.findLast(({ outcome }) => outcome === "ran");
+  if (isOwn && failure.templateHash === view.templateHash && back?.hasNewerData === true)
+    return `kept for its data (to go back, revert the commit, and run muster volume restore if needed): ${formatReason(failure.cause)}`;
   if (isOwn && (isOther || status === "paused" || failure.templateHash === view.templateHash))
     return formatReason(failure.cause);
   // A failed run of a scheduled job is not a sync failure, because the job runs again at its next scheduled

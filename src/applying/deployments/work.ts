@@ -26,8 +26,6 @@ import { deploymentBefore } from "../releases/before.ts";
 import { distinctPins, type Pin } from "../../model/images/pin.ts";
 import { dropReplacedRuns } from "./outdated-jobs.ts";
 import { hasFailed } from "./sequence.ts";
-import { switchedMounts } from "../releases/switched-data.ts";
-import type { DeploymentView } from "../../model/views.ts";
 import { activeView } from "../releases/progress.ts";
 
 export async function workOfDeployments(
@@ -159,12 +157,8 @@ async function pinsToRunAgain(
 function pendingChanges(
   client: MusterClient,
   { specs, left, views, sequence, tagsOf }: Survey,
-  { prune, switchData }: ApplyOptions,
+  { prune }: ApplyOptions,
 ): readonly PendingChange[] {
-  const beforeOf = (view: DeploymentView, spec: DeploymentSpec) => ({
-    ...deploymentBefore(view, spec),
-    ...(switchData && switchedMounts(view.spec, spec).length > 0 && { switchedAfter: view.rollout?.version }),
-  });
   const declared = sequence.inOrder(specs).map((spec): PendingChange => ({
     spec,
     async read() {
@@ -174,7 +168,7 @@ function pendingChanges(
       const { action, fields } = changeOf(sealed, view, tagsOf(spec));
       const entry = {
         name: spec.name,
-        ...(view === undefined ? { isCreated: true } : { before: beforeOf(view, sealed) }),
+        ...(view === undefined ? { isCreated: true } : { before: deploymentBefore(view, sealed) }),
         ...((view === undefined || isOtherVersion(sealed, view, tagsOf(spec))) && { isNewVersion: true }),
         fields: fields.map(({ path }) => path),
       };

@@ -32,8 +32,6 @@ const beforeSchema = v.object({
   wasListening: flag,
   /** How each volume was stored. */
   volumes: v.record(v.string(), v.string()),
-  /** The last version before a confirmed switch to other data. */
-  switchedAfter: v.optional(count),
   /** The changed fields outside the template. Null stands for an absent field. */
   settings: v.record(v.string(), v.unknown()),
   /** The parts of the template that changed without a new version. */

@@ -5,20 +5,24 @@ import type { ApplicationKey, UndoPlan } from "../../model/deployment/release.ts
 import { ProblemError } from "../../model/problems/problem.ts";
 import { activeView } from "./progress.ts";
 import { combined, defaultTarget, readHistory, type History } from "./stored.ts";
-import { refuseEarlierData } from "./switched-data.ts";
 import { blocked, decideDeployment, decideObject, restoredSpec } from "./undo-steps.ts";
 import { releaseCommand } from "../../format/releases.ts";
 import { recreatedSpec, withPresentVolumes, type Decided } from "./undo-volumes.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { writeSameVolume } from "../deployments/handover.ts";
 import { lostAuthWarnings } from "../../model/ingress/verifiers.ts";
+import { otherDataProblem } from "../../model/storage/other-data.ts";
+import { keepingNewerData } from "./undo-data.ts";
 import { formatName } from "../../format/volume-names.ts";
 
 export interface UndoOptions {
   /** The release to return to. 0 stops a first installation. */
   readonly to?: number | undefined;
-  /** Goes further back if `to` could not start. A return to it would leave the undone replicas running. */
-  readonly mustStart?: boolean;
+  /**
+   * No user has asked for this undo, so it starts no earlier image on newer data. It also goes further back if `to`
+   * could not start, because a return to it would leave the undone replicas running.
+   */
+  readonly isAutomatic?: boolean;
   /** The undo fails with `changed` if another release has followed this one. */
   readonly from?: number | undefined;
   readonly author?: string | undefined;
@@ -53,11 +57,20 @@ export async function prepareUndo(
       if (owner !== undefined && owner !== application && owner !== earlierOwner)
         return { ...change, view: undefined, decision: blocked(`now belongs to the application ${owner}`) };
       const decision = decideDeployment(change, view, existing);
-      if (view && decision.version !== undefined) refuseEarlierData(history, view, decision.version);
+      const target = view?.rollout?.former.find(({ version }) => version === decision.version);
+      if (view && target?.hasOtherData && !options.isAutomatic)
+        throw new ProblemError(otherDataProblem(view, target.version));
       return { ...change, view, decision };
     }),
   );
-  const deployments = withoutOverlaps(namespace, await withPresentVolumes(client, namespace, decided));
+  const deployments = withoutOverlaps(
+    namespace,
+    await withPresentVolumes(
+      client,
+      namespace,
+      options.isAutomatic ? keepingNewerData(namespace, decided) : decided,
+    ),
+  );
   const objects = await Promise.all(
     changes.objects.map(async (change) => {
       const current = await client.documents.get({ namespace, name: change.name });
@@ -124,7 +137,7 @@ export function rangeOf({ namespace, application }: ApplicationKey, history: His
   };
   const last = history.at(-1) ?? refuse("not-found", "has no recorded release");
   const { from = last.number, to: wanted = defaultTarget(history) } = options;
-  const to = options.mustStart === true ? startableTarget(history, wanted) : wanted;
+  const to = options.isAutomatic === true ? startableTarget(history, wanted) : wanted;
   if (history.some(({ number, undoTo }) => number > from && undoTo !== to))
     refuse("changed", `has a newer release than ${from}, so nothing was undone`);
   const stopsAll = to === 0 || history.some(({ number, undoTo }) => number === to && undoTo === 0);

@@ -28,8 +28,6 @@ import { formatFailedVersionOutput } from "./status/crash-output.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
 import { formatReason } from "../../format/event-cause.ts";
 import { showReleases, undoApplication } from "./releases/application.ts";
-import { rollBack } from "../../applying/releases/switched-data.ts";
-import { switchedDataNotes } from "./releases/switched-data.ts";
 import { rolloutTarget } from "./releases/target.ts";
 import { ok } from "../../model/outcome.ts";
 import { usageFailure } from "../terminal/failure.ts";
@@ -174,20 +172,13 @@ async function changeRollout(
   const key = deploymentTarget(name, flags.namespace);
   const noteGitops = await prepareGitopsNotes(context, flags, client, change.kind === "undo" ? [key] : []);
   const inspect = (): Promise<DeploymentView | undefined> => client.inspect(key).catch(() => undefined);
-  const before = change.kind === "undo" ? await inspect() : undefined;
-  const response = await (change.kind === "undo"
-    ? rollBack(client, key, change.to)
-    : client.steer(key, change));
+  const response = await client.steer(key, change);
   await noteGitops([{ key, response }]);
   const write = (response: WriteResponse): Promise<void> =>
     showWrites(context, client, [{ kind: "deployment", key, response }], flags);
   if (change.kind !== "undo" || !response.changed) return write(response);
   const after = await inspect();
-  const notes = [
-    ...response.notes,
-    ...returnedValueNotes(after),
-    ...switchedDataNotes(before?.spec, after?.spec),
-  ];
+  const notes = [...response.notes, ...returnedValueNotes(after)];
   await write({ ...response, notes }).catch(async (error: unknown) => {
     const isOvertaken = error instanceof CommandFailure && error.problem.code === "conflict";
     const view = isOvertaken ? await inspect() : undefined;

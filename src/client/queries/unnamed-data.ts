@@ -37,11 +37,3 @@ export async function findUnnamedData(
   await Promise.all(selections.map((selection) => query(selection).catch(ignoreRefusal)));
   return { holders: holders.toSorted((a, b) => a.replica - b.replica), unchecked: [...unchecked].toSorted() };
 }
-
-/** Returns the version that a rollback would restore. Without `to`, a rollback only cancels a held update. */
-export function rollbackTarget({ rollout, heldUpdate }: DeploymentView, to: number | undefined) {
-  const former = to === undefined && heldUpdate !== undefined ? [] : (rollout?.former ?? []);
-  return to === undefined
-    ? (former.findLast(({ outcome }) => outcome === "ran") ?? former.at(-1))
-    : former.find(({ version }) => version === to);
-}

@@ -73,7 +73,7 @@ const updateFields = closedObject({
     field(choice(failureActions), {
       type: "rollback, pause or wait",
       meaning:
-        "Action to take when a version fails, that is, when its replicas keep exiting or are not ready in time. `rollback` returns to the last working version. `pause` halts the update until a user intervenes. `wait` reports the failure only after `readyWithin`, and continues when the replicas become ready.",
+        "Action to take when a version fails, that is, when its replicas keep exiting or are not ready in time. `rollback` returns to the last working version, unless another image has run on writable data. `pause` halts the update until a user intervenes. `wait` reports the failure only after `readyWithin`, and continues when the replicas become ready.",
       example: "pause",
     }),
     "rollback",

@@ -21,6 +21,8 @@ export type Need = (typeof needs)[number];
 export type ManualStep =
   | { readonly kind: "declare-anew" | "declare-working" | "make-room" | "raise-limit" | "raise-max" }
   | { readonly kind: "apply-again" | "add-copy-node" | "apply-missing" | "verify-again" | "free-volume" }
+  /** Returns to the earlier version, with or without the data of a backup. */
+  | { readonly kind: "go-back" }
   /** Finds the intact one of two differing copies. `swap` makes the replica read the other copy. */
   | { readonly kind: "check-data"; readonly swap?: Advice }
   /** The fix (`next`) that a program suggests for a problem that it reports. */
@@ -133,6 +135,8 @@ export type Symptom =
       readonly isTakenBack: boolean;
       /** The update continues once the version's replicas are ready. */
       readonly isRetried?: true;
+      /** The version has run on writable data, so only a user goes back. */
+      readonly hasNewerData?: true;
       readonly wasHeld?: true;
     }
   | (OfReplica & { readonly kind: "lost" | "cannot-start" | "backoff" | "not-ready" })

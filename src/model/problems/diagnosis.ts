@@ -310,11 +310,20 @@ function rolloutProblems(view: Diagnosed): readonly DeploymentProblem[] {
   const isTakenBack = failure?.templateHash !== templateHash;
   if (failure !== undefined) {
     const isRetried = !isTakenBack && failure.wasHeld !== true && rollout?.status === "under-way";
+    const back = rollout?.former.findLast(({ outcome }) => outcome === "ran");
+    const hasNewerData = !isTakenBack && back?.hasNewerData === true;
     found.push(
       problem(
-        { kind: "version-failed", ...failure, isTakenBack, ...(isRetried ? { isRetried } : {}) },
+        {
+          kind: "version-failed",
+          ...failure,
+          isTakenBack,
+          ...(isRetried && { isRetried }),
+          ...(hasNewerData && { hasNewerData }),
+        },
         "person",
         { kind: failure.wasHeld === true ? "apply-again" : "declare-working" },
+        ...(hasNewerData && back.hasOtherData !== true ? [{ kind: "go-back" } as const] : []),
         { kind: "read-events", deployment },
       ),
     );

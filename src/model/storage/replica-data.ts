@@ -15,6 +15,7 @@ import {
   keepsData,
   mainContainer,
   portNeedsOf,
+  volumeMountsOf,
   type VolumeMount,
 } from "../deployment/template.ts";
 import { isSystemPath } from "../container/system-paths.ts";
@@ -23,6 +24,8 @@ import { mostPerNode } from "../scheduling/constraints.ts";
 import { isGuest } from "./guest.ts";
 
 export type BindMount = Extract<Mount, { kind: "bind" }>;
+
+export type DataMount = BindMount | VolumeMount;
 
 export type DataFields = Pick<DeploymentSpec, "template" | "update" | "place">;
 
@@ -44,7 +47,10 @@ const configFile =
 const disposableTrees = ["/dev", "/tmp", "/run", "/var/run", "/var/tmp", "/var/cache", "/var/log"];
 
 /** Returns the bind mounts to which the containers may write data. */
-export function dataBindsOf({ initContainers, containers }: ReplicaTemplate): readonly BindMount[] {
+export function dataBindsOf({
+  initContainers,
+  containers,
+}: Pick<ReplicaTemplate, "initContainers" | "containers">): readonly BindMount[] {
   return [...initContainers, ...containers]
     .flatMap(({ mounts }) => mounts)
     .filter((mount) => mount.kind === "bind")
@@ -77,6 +83,12 @@ export function sharesBinds(spec: DeploymentSpec): boolean {
     portNeedsOf(spec.template).holdsPorts === true ||
     spec.ordinals !== undefined;
   return !isApart && tyingBindsOf(spec).length > 0;
+}
+
+/** Returns the mounts through which the container may write data, wherever that data is stored. */
+export function writtenMountsOf(container: ContainerTemplate): readonly DataMount[] {
+  const volumes = volumeMountsOf(container).filter(({ readOnly, cache }) => !readOnly && cache !== true);
+  return [...volumes, ...dataBindsOf({ initContainers: [], containers: [container] })];
 }
 
 /** Returns the paths that no mount of the template covers. */

@@ -284,6 +284,7 @@ export const cohortCommandSchema = byKind([
     templateHash: hashSchema,
     awards: v.array(v.object({ replica: countSchema, node: idSchema })),
     reason: causeSchema,
+    protectsData: v.exactOptional(v.literal(true)),
   }),
   v.object({
     ...stamp,
@@ -317,6 +318,7 @@ export const cohortCommandSchema = byKind([
     templateHash: hashSchema,
     cause: causeSchema,
     resetsOrder: v.exactOptional(v.literal(true)),
+    protectsData: v.exactOptional(v.literal(true)),
   }),
   v.object({ ...stamp, kind: v.literal("settled"), templateHash: hashSchema }),
   v.object({

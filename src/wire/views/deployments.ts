@@ -200,6 +200,18 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
         addedPrivilege: optional(
           described(text, "A privilege that only operators may add, and that the current version lacks."),
         ),
+        hasNewerData: optional(
+          described(
+            v.literal(true),
+            "A later version has run with another image or mount on writable data, so only a user returns to this version.",
+          ),
+        ),
+        hasOtherData: optional(
+          described(
+            v.literal(true),
+            "A later version has switched a mount to other data, so a rollback to this version is refused.",
+          ),
+        ),
         limits: optional(is.object(limitFieldsOf(is.count))),
         reserved: optional(
           described(

@@ -4,7 +4,6 @@
  */
 import * as v from "valibot";
 import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
-import { rollBack } from "../../../applying/releases/switched-data.ts";
 import { readAtMost } from "../../../client/bounded-input.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { pageBytesMax, type Named, type PageRequests } from "../page-messages.ts";
@@ -80,7 +79,7 @@ const handlers: { readonly [Name in keyof PageRequests]: Handler<PageRequests[Na
   rollback: handlerOf(
     "change",
     v.object({ ...namedEntries, to: countSchema }),
-    async (client, key, { to }) => (await rollBack(client, key, to)).notes,
+    async (client, key, { to }) => (await client.steer(key, { kind: "undo", to })).notes,
   ),
   releases: handlerOf("look", v.object(namedEntries), listReleases),
   undoPreview: handlerOf("change", v.object(undoEntries), (client, _key, input) =>

@@ -1,6 +1,5 @@
 /** Sends a confirmed change, as `muster scale`, `muster restart` and `muster rollout undo` do. */
 import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
-import { rollBack } from "../../../applying/releases/switched-data.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { counted } from "../../../format/counting.ts";
@@ -40,7 +39,7 @@ async function sendUndo(
       message: `${label} was updated while the prompt was open, so nothing was rolled back`,
       next: "press u to see its versions again",
     });
-  const { changed, notes } = await rollBack(client, key, to);
+  const { changed, notes } = await client.steer(key, { kind: "undo", to });
   if (!changed) return noticeOf("Nothing was changed.", notes);
   if (to === view.rollout?.version)
     return noticeOf(`The waiting update of ${label} is cancelled.`, notes, revertWarning);

@@ -123,12 +123,15 @@ test.each(undoTargets)("rollout undo %s does not go back past --switch-data", as
   expect(await deployed()).toBe("data");
 });
 
-test.each(undoTargets)("rollout undo %s warns if it reverts an edit of a mount", async (target) => {
-  await release(web("./data:/data"));
-  await release(`${web("data:/data")}\nvolumes: { data: {} }`);
-  const { errors } = await node.muster(`rollout undo ${target}`);
-  expect(errors).toContain("shop/web no longer sees the data in the volume data");
-});
+test.each(undoTargets)(
+  "rollout undo %s does not revert an edit that has switched a mount to other data",
+  async (target) => {
+    await release(web("./data:/data"));
+    await release(`${web("data:/data")}\nvolumes: { data: {} }`);
+    expect((await node.muster(`rollout undo ${target}`)).errors).toContain("has switched it to other data");
+    expect(await deployed()).toBe("data");
+  },
+);
 
 test("--atomic is refused with --switch-data, because it could not undo the release", async () => {
   const file = put("node/compose.yaml", `name: shop\n${web("./data:/data")}`);

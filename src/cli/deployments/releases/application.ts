@@ -10,7 +10,6 @@ import { formatAge } from "../../../format/duration.ts";
 import { formatChanges, formatCommit, formatOutcome, releaseCommand } from "../../../format/releases.ts";
 import { formatName, formatSubject } from "../../../format/volume-names.ts";
 import type { ApplicationKey, UndoPlan } from "../../../model/deployment/release.ts";
-import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { shortList } from "../../../model/short-list.ts";
 import { show } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
@@ -19,7 +18,6 @@ import { formatTable } from "../../terminal/table.ts";
 import { prepareGitopsNotes } from "../gitops-notes.ts";
 import { waitWithProgress } from "../wait-with-progress.ts";
 import type { WriteFlags } from "../writes.ts";
-import { switchedDataNotes } from "./switched-data.ts";
 import { ignoreRefusal } from "../../../model/problems/problem.ts";
 import type { Settling } from "../../../client/waiting/settling.ts";
 
@@ -62,18 +60,12 @@ export async function undoApplication(
   flags: WriteFlags & { readonly to?: number },
 ): Promise<void> {
   const noteGitops = await prepareGitopsNotes(context, flags, client, [{ ...key, name: key.application }]);
-  const before = (await client.deployments(key.namespace)).filter(isKnown);
   const undone = await undoRelease(client, key, { ...flags, author: await authorOf(context, client) });
   const { plan, number } = undone;
   await show(context, flags, { ...plan, number }, () => formatUndo(plan, number));
   await noteGitops(
     plan.steps.map(({ name }) => ({ key: { ...key, name }, response: { changed: true, notes: [] } })),
   );
-  for (const { name, spec } of before.filter((one) => plan.steps.some((step) => step.name === one.name))) {
-    const after = await client.inspect({ ...key, name }).catch(() => undefined);
-    for (const note of switchedDataNotes(spec, after?.spec))
-      await context.console.writeError(`note: ${note}\n`);
-  }
   const failures = failuresOf(undone);
   if (flags.wait === true && undone.refusals.length === 0)
     await waitWithProgress(context, flags.timeout, (wait) =>

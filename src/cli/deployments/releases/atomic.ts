@@ -106,7 +106,7 @@ export async function applyAtomically(
   const lasting = client.uninterrupted();
   const problems = failures.flatMap(reportsOf).map(({ problem }) => problem);
   const undo = {
-    mustStart: true,
+    isAutomatic: true,
     author: options.release?.author,
     cause: causes[problems[0]?.code ?? ""] ?? "the rollout could not finish",
   };

@@ -5,7 +5,7 @@ import type { UserChange } from "../log/commands.ts";
 import type { CohortState } from "../state.ts";
 import { formerVersion } from "../versions/apply-rollout.ts";
 import { waitingUpdate } from "../versions/held-update.ts";
-import { splitReturnProblem } from "../versions/return-checks.ts";
+import { returnProblem } from "../versions/return-checks.ts";
 
 export function changeProblem(state: CohortState, change: UserChange): Problem | undefined {
   if (state.status !== "active") return undefined;
@@ -20,5 +20,5 @@ export function changeProblem(state: CohortState, change: UserChange): Problem |
   }
   if (change.kind !== "undo" || (change.to === undefined && held !== undefined)) return undefined;
   const former = formerVersion(state, change.to);
-  return former.ok ? splitReturnProblem(state, former.value) : undefined;
+  return former.ok ? returnProblem(state, former.value) : undefined;
 }

@@ -7,10 +7,10 @@ import type { Instant } from "../../machine.ts";
 import type { Balance } from "../scheduling/balance.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import { slotsEverywhere } from "../scheduling/everywhere.ts";
-import { lossOf } from "../fleet.ts";
+import { lossOf, outdatedNodeNames } from "../fleet.ts";
 import type { JobController } from "../jobs/job-controller.ts";
 import type { Leases } from "./leases.ts";
-import { nextFilling } from "../scheduling/filling.ts";
+import { isFilling, nextFilling } from "../scheduling/filling.ts";
 import type { Reinstatement } from "../scheduling/reinstatement.ts";
 import { Evictions, isFull } from "../scheduling/misplaced.ts";
 import type { CohortOptions } from "../options.ts";
@@ -140,8 +140,16 @@ export class ReplicaController implements Controller {
       isEmptied: (slot) => scheduler.isExpected(slot),
     });
     const { template, templateHash } = filling.version;
-    const filled = { ...step, state: { ...step.state, templateHash, spec: { ...spec, template } } };
-    scheduler.advance(filled, filling.slots, preparation.reasons(step));
+    // During a pause, the log accepts the desired version only with a flag that older releases lack.
+    const needsFlag = templateHash === step.state.templateHash && !isFilling(step.state, templateHash);
+    const filled: LeaderStep = {
+      ...step,
+      state: { ...step.state, templateHash, spec: { ...spec, template } },
+      propose: (change) =>
+        step.propose(needsFlag && change.kind === "award" ? { ...change, protectsData: true } : change),
+    };
+    const fillable = needsFlag && outdatedNodeNames(step.fleet, 7).length > 0 ? [] : filling.slots;
+    scheduler.advance(filled, fillable, preparation.reasons(step));
     this.#waitFor(scheduler);
   }
 

@@ -34,7 +34,8 @@ export function applyAward(draft: Draft, change: Change<"award">): void {
   const { job } = draft;
   const isWanted =
     job === undefined
-      ? isFilling(draft, change.templateHash)
+      ? isFilling(draft, change.templateHash) ||
+        (change.protectsData === true && change.templateHash === draft.templateHash)
       : activeRuns(job).some(({ templateHash }) => templateHash === change.templateHash);
   const isKept = change.templateHash === (draft.base.partitionHash ?? draft.templateHash);
   const partition = draft.spec.update?.partition ?? 0;

@@ -178,6 +178,8 @@ export type LeaderChange =
         readonly node: NodeId;
       }[];
       readonly reason: Cause;
+      /** Awards the desired version although the update is paused, because that version has run on the data. */
+      readonly protectsData?: true;
     }
   /** The nodes' responses to awards. */
   | {
@@ -235,6 +237,8 @@ export type LeaderChange =
       readonly templateHash: string;
       readonly cause: Cause;
       readonly resetsOrder?: true;
+      /** A rollback could harm the data, so the entry applies as with `onFailure: wait`. */
+      readonly protectsData?: true;
     }
   /** The desired version has run in all replicas for the monitoring period, so the update is complete. */
   | { readonly kind: "settled"; readonly templateHash: string }

@@ -151,3 +151,20 @@ test("a report without `isUnstarted` counts a returned replica as broken", () =>
   const states = replayed(state, report("g/1", stopped), report("g/1", { ...stopped, isUnstarted: true }));
   expect(states.map(({ history }) => history.at(-1)?.kind)).toEqual(["broken", "refused"]);
 });
+
+test("a failure without `protectsData` rolls back", () => {
+  const states = replayed(updating(specOf(1), specOf(1, "web:2")), failed, { protectsData: true });
+  expect(states.map(({ templateHash }) => templateHash)).toEqual(["first", "second"]);
+});
+
+test("an award without `protectsData` gives no slot the desired version during a pause", () => {
+  const paused = after(updating(specOf(1), specOf(2, "web:2")), { kind: "pause" });
+  const award = {
+    kind: "award",
+    templateHash: "second",
+    awards: [{ replica: 1, node: "a" }],
+    reason: cause,
+  } as const;
+  const states = replayed(paused, award, { protectsData: true });
+  expect(states.map(({ promises }) => promises.size)).toEqual([1, 2]);
+});

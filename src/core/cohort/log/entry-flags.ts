@@ -14,6 +14,7 @@
  * | `endsFailure`      | `declare`          | leaves the last automatic rollback reported                             |
  * | `keepsCopies`      | `undo`             | also restores the former contents of configs and secrets                |
  * | `resetsOrder`      | `undo`, `failed`   | keeps `start-first`, although the restored template writes a new volume |
+ * | `protectsData`     | `failed`, `award`  | rolls back, or awards only the earlier version during a pause           |
  * | `keepsLoaded`      | `configs`          | gives the new version no pins of loaded images                          |
  * | `comparesSettings` | `met`              | ignores differences in `update`, `job`, `application` and `guarantee`   |
  * | `keepsOutcomes`    | `met`              | records a conflicting version as `replaced`, even if that version ran   |
@@ -26,8 +27,8 @@
  * | `keepsCurrent`     | `storage`          | makes the other copy outdated at a `begin`                              |
  * | `staysCurrent`     | `storage`          | makes the `unusable` copy outdated                                      |
  *
- * The machine adds `keepsAdvice`, the job controller adds `isExact`, and a replica's node adds the last three. The
- * functions below add the others. Each flag has a replay test in `entry-flags.test.ts`, or is named in its header.
+ * The machine adds `keepsAdvice`, the job controller adds `isExact`, the replica controller adds `protectsData`,
+ * and a replica's node adds the last three. The functions below add the others. Each flag has a replay test in `entry-flags.test.ts`, or is named in its header.
  * A new flag may be logged only once `outdatedNodeNames` is empty for its protocol version.
  */
 import { numberInHash } from "../../../model/deployment/spec-version.ts";

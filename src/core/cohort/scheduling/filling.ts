@@ -1,10 +1,12 @@
 /**
  * Chooses the version for a missing replica, which is normally the desired version. But until the desired
  * version has passed its trial period, the replica of a dead node restarts in its old version. A bad update
- * therefore costs no capacity, even if nodes die during the update.
+ * therefore costs no capacity, even if nodes die during the update. The old version never starts on data on which
+ * a newer image has run.
  */
 import { type CohortState, isAvailable, isOccupying, isServing, type PromiseRecord } from "../state.ts";
 import { lastThatRan, mayFail, type FormerVersion } from "../versions/versions.ts";
+import { hasNewerData } from "../versions/newer-data.ts";
 import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import { awardedHash } from "../../../model/deployment/spec-version.ts";
 
@@ -25,7 +27,7 @@ export function isFilling(state: Wanted, templateHash: string): boolean {
  */
 export function nextFilling(
   state: CohortState,
-  missing: readonly number[],
+  empty: readonly number[],
   {
     isDecided,
     isEmptied,
@@ -37,6 +39,13 @@ export function nextFilling(
   },
 ): { readonly slots: readonly number[]; readonly version: Filled } {
   const { strategy, partition = 0 } = state.spec.update ?? {};
+  const paused = pausedVersionOf(state);
+  const ahead = empty.filter(
+    (slot) => paused !== undefined && slot >= partition && hasNewerData(state, paused, slot),
+  );
+  const missing = empty.filter((slot) => !ahead.includes(slot));
+  if (ahead.length > 0 && (missing.length === 0 || ahead.some((slot) => !isBlocked(slot))))
+    return { slots: ahead, version: { template: state.spec.template, templateHash: state.templateHash } };
   const { partitionHash: templateHash = state.templateHash } = state;
   const [below, template] = [missing.filter((slot) => slot < partition), state.templates.get(templateHash)];
   const isSplit = templateHash !== versionToFill(state).templateHash;
@@ -80,7 +89,11 @@ export function nextFilling(
         .map((one) => [one.replica, one.templateHash]),
     );
     const slots = missing.filter(
-      (slot) => held.get(slot) === back.templateHash && !successors.has(slot) && !isEmptied(slot),
+      (slot) =>
+        held.get(slot) === back.templateHash &&
+        !successors.has(slot) &&
+        !isEmptied(slot) &&
+        !hasNewerData(state, back, slot),
     );
     if (slots.length > 0) return { slots, version: back };
   }
@@ -101,7 +114,10 @@ export function withFailoverVersion(state: CohortState, promise: PromiseRecord):
 }
 
 /** Returns the desired version or, while an update is paused, the last version that ran. */
-function versionToFill({ rollout, spec, templateHash }: Wanted): Filled {
-  const isHeld = rollout?.isPaused === true && rollout.isUnderWay;
-  return (isHeld ? lastThatRan(rollout) : undefined) ?? { template: spec.template, templateHash };
+function versionToFill(state: Wanted): Filled {
+  return pausedVersionOf(state) ?? { template: state.spec.template, templateHash: state.templateHash };
+}
+
+function pausedVersionOf({ rollout }: Wanted): FormerVersion | undefined {
+  return rollout?.isPaused === true && rollout.isUnderWay ? lastThatRan(rollout) : undefined;
 }

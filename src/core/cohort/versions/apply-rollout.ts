@@ -20,17 +20,21 @@ import { rolledBack, conflictProblem } from "../storage/spec-rules.ts";
 type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
 type Versions = Pick<CohortState, "spec" | "rollout" | "job">;
 
-/** Rolls a failed version back to the last one that ran, unless `onFailure` says otherwise. */
-export function applyFailed(draft: Draft, { templateHash, cause, resetsOrder }: Change<"failed">): void {
+/** Rolls a failed version back to the last one that ran, unless `onFailure` or `protectsData` says otherwise. */
+export function applyFailed(
+  draft: Draft,
+  { templateHash, cause, resetsOrder, protectsData }: Change<"failed">,
+): void {
   const { rollout, spec } = draft;
   const back = lastThatRan(rollout);
   if (draft.status !== "active" || templateHash !== draft.templateHash) return;
   if (rollout === undefined || back === undefined || !mayFail(rollout)) return;
   const failure = { version: rollout.version, templateHash, cause };
   const failed = formatVersion({ ...rollout, template: spec.template });
-  if (spec.update?.onFailure === "wait") {
+  if (protectsData === true || spec.update?.onFailure === "wait") {
     draft.rollout = { ...rollout, failure };
-    note(draft, { kind: "failed", cause: causeText("version-retried", { version: failed, cause }) });
+    const code = protectsData === true ? "version-kept" : "version-retried";
+    note(draft, { kind: "failed", cause: causeText(code, { version: failed, cause }) });
     return;
   }
   if (spec.update?.onFailure === "pause" || conflictProblem(rolledBack(draft, back.template)) !== undefined) {
@@ -53,7 +57,7 @@ export function applySettled(draft: Draft, { templateHash }: Change<"settled">):
   // Republish the cohort record without its fallback version.
   if (fallbackOf(draft) !== undefined) draft.charterVersion += 1;
   const { failure, ...rest } = rollout;
-  // Only `onFailure: wait` lets a failed version continue without a pause.
+  // Only an effective `onFailure: wait` lets a failed version continue without a pause.
   const hasRecovered = failure?.templateHash === templateHash && rollout.isPaused !== true;
   draft.rollout = { ...(hasRecovered ? rest : rollout), isUnderWay: false };
   note(draft, {

@@ -18,6 +18,8 @@ import { isOwnSlot } from "../slots.ts";
 import { isAvailable, isServing, type PromiseRecord } from "../state.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { rollbackFlags } from "../log/entry-flags.ts";
+import { outdatedNodeNames } from "../fleet.ts";
+import { failureActionOf } from "./return-checks.ts";
 import { outageLimitMs } from "./outage.ts";
 import type { Observations } from "./observations.ts";
 import { mayFail } from "./versions.ts";
@@ -33,11 +35,15 @@ export function watchVersion(step: LeaderStep, observations: Observations): Inst
   const fresh = serving.filter((promise) => promise.templateHash === templateHash);
   const failure = mayFail(state.rollout) ? failureOf(step, fresh, observations) : {};
   if (failure.cause !== undefined) {
-    if (!step.isInFlight("failed"))
+    const protectsData = spec.update?.onFailure === undefined && failureActionOf(state) === "wait";
+    // An older release would roll back, so the failure stays unlogged until all nodes know the flag.
+    const mustWait = protectsData && outdatedNodeNames(step.fleet, 7).length > 0;
+    if (!step.isInFlight("failed") && !mustWait)
       step.propose({
         kind: "failed",
         templateHash,
         cause: failure.cause,
+        ...(protectsData && { protectsData }),
         ...rollbackFlags(state),
       });
     return undefined;

@@ -43,6 +43,11 @@ export const cohortRows = {
     stored: "version {version:text} has failed and is still being tried: {cause:cause}",
     shown: "version {version} failed and is still being tried: {cause}",
   },
+  "version-kept": {
+    stored: "version {version:text} has failed and is kept for its data: {cause:cause}",
+    shown:
+      "version {version} failed and was not rolled back, to protect its data (go back with muster rollout undo, and muster volume restore if needed): {cause}",
+  },
   "version-paused": {
     stored: "version {version:text} has failed and is paused: {cause:cause}",
     shown: "version {version} failed and is paused: {cause}",

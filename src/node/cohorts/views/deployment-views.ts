@@ -56,6 +56,8 @@ import { rolledBack } from "../../../core/cohort/storage/spec-rules.ts";
 import type { LeaderFacts } from "../../../core/cohort/machine.ts";
 import { pausesRun } from "../../../model/jobs/job.ts";
 import { activeTasks } from "../../../model/jobs/job-state.ts";
+import { hasNewerData, hasOtherData } from "../../../core/cohort/versions/newer-data.ts";
+import type { FormerVersion } from "../../../core/cohort/versions/versions.ts";
 import { isOutdated } from "../../../core/cohort/versions/kept-versions.ts";
 import { isTiedToData, unmountedPaths } from "../../../model/storage/replica-data.ts";
 
@@ -360,6 +362,7 @@ function rolloutView(state: CohortState): RolloutView {
     status: isPaused === true ? "paused" : isUnderWay && !isIdle ? "under-way" : "done",
     former: former.map(({ template, ...one }) => ({
       ...one,
+      ...dataSince(state, { template, ...one }),
       images: formatImages(template),
       ...(template.configs === undefined ? {} : { contents: versionContents(template) }),
       ...usesOf(template),
@@ -370,6 +373,16 @@ function rolloutView(state: CohortState): RolloutView {
       reserved: requestOf(template),
       ...pinsField(pins.get(one.templateHash)),
     })),
+  };
+}
+
+function dataSince(
+  state: CohortState,
+  former: FormerVersion,
+): Pick<FormerVersionView, "hasNewerData" | "hasOtherData"> {
+  return {
+    ...(hasNewerData(state, former) && { hasNewerData: true }),
+    ...(hasOtherData(state, former) && { hasOtherData: true }),
   };
 }
 

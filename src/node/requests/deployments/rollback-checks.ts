@@ -1,4 +1,5 @@
 /** The reasons to refuse a deployment's rollback that its view shows. */
+import { otherDataProblem } from "../../../model/storage/other-data.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Confinement } from "../../../model/permissions/confinement.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
@@ -16,7 +17,12 @@ export function awaitedDataProblem(view: DeploymentView): Problem | undefined {
 
 /** Predicts why a rollback to version `to` would be refused, apart from admission and quotas. */
 export function rollbackProblem(view: DeploymentView, to: number, caller: Confinement): Problem | undefined {
-  if (view.rollout?.former.some(({ version }) => version === to) !== true)
+  const former = view.rollout?.former.find(({ version }) => version === to);
+  if (former === undefined)
     return { code: "not-found", message: `${deploymentName(view)} has no earlier version ${to}` };
-  return (caller.isConfined && editorChangeProblem(view, to)) ?? awaitedDataProblem(view);
+  return (
+    (caller.isConfined && editorChangeProblem(view, to)) ??
+    awaitedDataProblem(view) ??
+    (former.hasOtherData && otherDataProblem(view, to))
+  );
 }

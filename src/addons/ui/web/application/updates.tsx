@@ -56,7 +56,9 @@ function Release({
 function formatUpdates({ rows }: Group, nowMs: number): string {
   const states = Map.groupBy(rows, ({ is }) => {
     if (is?.heldUpdate !== undefined) return "Waiting to update";
-    return is?.rollout?.failure === undefined ? "Updating" : "Rolling back";
+    const failure = is?.rollout?.failure;
+    if (failure === undefined) return "Updating";
+    return failure.templateHash === is?.templateHash ? "Failing to update" : "Rolling back";
   });
   return [...states]
     .map(([state, same]) => {
