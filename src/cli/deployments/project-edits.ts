@@ -58,9 +58,8 @@ export async function editedSource(
   if (mounts.length > 0) throw unapplied(view, mounts);
   await refuseUnbuilt(client, [written], project);
   await refuseMissingImages(client, view, written);
-  for (const { message, ...place } of project.composed?.notes ?? [])
-    if (/^the variable \S+ is not set/.test(message))
-      await note(withoutControlChars(`${formatPlace(place)}: ${message}`));
+  for (const { message, isUnset, ...place } of project.composed?.notes ?? [])
+    if (isUnset === true) await note(withoutControlChars(`${formatPlace(place)}: ${message}`));
   const { containers } = withEdits(view.spec, written, editedProgram).template;
   const edited = { ...view, spec: { ...view.spec, template: { ...written.template, containers } } };
   const { pins } = (await tagsOfRestarts(client, [edited], {}))(edited);

@@ -15,6 +15,8 @@ export interface ComposeNote extends Fault {
    * it only if they create one of the services, or change a manifest field that matches `fields`.
    */
   readonly about?: { readonly services: readonly string[]; readonly fields: RegExp | undefined };
+  /** The note is about a variable without a value. */
+  readonly isUnset?: true;
 }
 
 /** A value that an env file or the shell has for a variable of `x-muster-secrets`. */
@@ -69,10 +71,10 @@ export class Report {
   }
 
   /** Adds a warning. Each message is reported once, at its first position. */
-  note(at: Origin | FilePlace, message: string): void {
+  note(at: Origin | FilePlace, message: string, marks?: Pick<ComposeNote, "isUnset">): void {
     if (this.#notes.size >= faultsMax || this.#noted.has(message)) return;
     this.#noted.add(message);
-    const note = this.faultOf(at, message);
+    const note = { ...this.faultOf(at, message), ...marks };
     if (!this.#notes.has(note.message)) this.#notes.set(note.message, note);
   }
 
@@ -108,7 +110,7 @@ export class Report {
   unset(at: Origin | FilePlace, variable: string, effect?: string): void {
     const advice = `set it in a committed .env, write \${${variable}:-} if it may be empty, or list it in ${secretsKey}`;
     if (this.#refusesUnset) this.refuse(at, `${formatUnset(variable)}: ${advice}`);
-    else if (effect !== undefined) this.note(at, `${formatUnset(variable)}: ${effect}`);
+    else if (effect !== undefined) this.note(at, `${formatUnset(variable)}: ${effect}`, { isUnset: true });
   }
 
   /**
