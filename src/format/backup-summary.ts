@@ -2,8 +2,12 @@
 import { formatAge } from "./duration.ts";
 
 export interface BackupSummary {
-  /** `none`: no add-on covers the data. `unknown`: an add-on's status cannot be read. `ended`: the add-on was deleted. */
-  readonly state: "ok" | "pending" | "failed" | "overdue" | "damaged" | "ended" | "none" | "unknown";
+  /**
+   * `none`: no add-on covers the data. `unknown`: an add-on's status cannot be read. `ended`: the add-on was deleted.
+   * `incomplete`: a deployment that mounts the volume has other files that no backup contains.
+   */
+  readonly state:
+    "ok" | "pending" | "failed" | "overdue" | "incomplete" | "damaged" | "ended" | "none" | "unknown";
   /** The time of the last good backup's content. */
   readonly atMs?: number;
   /** False for local snapshots, which are lost with their machine. */
@@ -16,7 +20,13 @@ export interface BackupSummary {
   readonly checkedAtMs?: number;
 }
 
-const failingStates: readonly BackupSummary["state"][] = ["failed", "overdue", "damaged", "ended"];
+const failingStates: readonly BackupSummary["state"][] = [
+  "failed",
+  "overdue",
+  "incomplete",
+  "damaged",
+  "ended",
+];
 
 /** Returns text such as `3h ago`, `failed, last 2d ago` or `3h ago (local only)`. */
 export function formatBackup(backup: BackupSummary, nowMs: number): string {

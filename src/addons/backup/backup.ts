@@ -1,6 +1,6 @@
 /** The backup add-on, which backs up the volumes of its namespace. Documented in docs/reference/volume-backups.md. */
 import { CommandFailure } from "../../client/failures.ts";
-import { coverageOf } from "../../client/queries/backup-coverage.ts";
+import { coverageOf, omissionProblemsOf } from "../../client/queries/backup-coverage.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { mainContainer } from "../../model/deployment/template.ts";
 import { errorMessage } from "../../model/error-message.ts";
@@ -12,7 +12,6 @@ import { sanitize } from "../../model/sanitize.ts";
 import { expecting, type Addon, type InstallContext, type Values } from "../addon.ts";
 import { dailyBytesOf } from "./checks.ts";
 import { snapshotsOfAddOn } from "./destinations.ts";
-import { omissionLines } from "./omissions.ts";
 import { formatUnmatched } from "./report.ts";
 import { withRepository } from "./restic/container.ts";
 import { hostsInKeys, parseKeys } from "./restic/keys.ts";
@@ -205,11 +204,14 @@ export const backup: Addon = {
   // Only an operator can mount a snapshot, and can keep editors out of the containers that have the keys.
   manifest: (_context, container) => ({ ...container, api: "fleet", update: { order: "stop-first" } }),
   async hint({ self, values }, client) {
+    const listed = (await client.deployments(self.namespace).catch(ignoreRefusal)) ?? [];
     const warnings = [
       ...(values["repository"] === undefined
         ? ["without repository=, backups are snapshots, and are lost with their machine"]
         : []),
-      ...((await omissionLines(client, { self, values }).catch(ignoreRefusal)) ?? []),
+      ...omissionProblemsOf(self, listed.filter(isKnown), values).map(
+        ({ message, next }) => `${message}; ${next}`,
+      ),
     ];
     return [
       `data without a backup gets one now; muster volume ls -n ${self.namespace} shows the results`,

@@ -1,10 +1,16 @@
 /** The backup add-on's controller. Each round finds the data, backs up the data that is due, and saves each result. */
-import { coverageOf, type Coverage, type Selection } from "../../client/queries/backup-coverage.ts";
+import {
+  coverageOf,
+  omissionsOf,
+  type Coverage,
+  type Selection,
+} from "../../client/queries/backup-coverage.ts";
 import type { BackupStatus, DataBackupStatus } from "../../client/queries/backup-status.ts";
 import { formatBytes } from "../../format/bytes.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { Timetable } from "../../model/jobs/calendar.ts";
 import { formatData, type SnapshotView } from "../../model/storage/snapshot.ts";
+import { mountedSharedVolumesOf } from "../../model/storage/volumes.ts";
 import { isCheckDue, isRedoDue, type Checks } from "./checks.ts";
 import type { Destination, Saved, SavedData } from "./destinations.ts";
 import { RestoreInProgress } from "./downloads.ts";
@@ -117,8 +123,19 @@ export class Controller {
     }
     this.coverage = coverage;
     this.#listed = listed;
-    await this.#save({ data: [...entries.values()] });
+    await this.#save({ data: [...entries.values()], incomplete: this.#incomplete(listed) });
     return coverage.data.filter(({ isReady }) => !isReady).map(({ of }) => formatData(of));
+  }
+
+  /** A deployment that does not respond keeps the earlier names. */
+  #incomplete(listed: readonly ListedDeployment[]): BackupStatus["incomplete"] {
+    const views = listed.filter(isKnown);
+    const omitted = new Set(omissionsOf(views, this.#settings).map(({ name }) => name));
+    const names = views
+      .filter(({ name }) => omitted.has(name))
+      .flatMap(({ name, spec }) => [name, ...mountedSharedVolumesOf(spec).map((one) => `volume:${one}`)]);
+    const all = new Set([...(views.length < listed.length ? (this.status.incomplete ?? []) : []), ...names]);
+    return all.size === 0 ? undefined : [...all].toSorted();
   }
 
   /** Makes a backup due at once if the last one no longer exists. */

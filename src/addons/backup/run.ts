@@ -13,7 +13,7 @@ import { hasCode, ignoreRefusal } from "../../model/problems/problem.ts";
 import type { RunContext } from "../addon.ts";
 import { Checks, dailyBytesOf } from "./checks.ts";
 import { abandonmentsOf } from "./continuity.ts";
-import { Controller } from "./controller.ts";
+import { Controller, type ControllerPorts } from "./controller.ts";
 import {
   localDestination,
   ownSnapshots,
@@ -30,7 +30,9 @@ import { liveUploads } from "./room.ts";
 import { removeLeftoverRuns, withRepository, type ContainerOptions } from "./restic/container.ts";
 import { withoutSecrets } from "./restic/keys.ts";
 import { backupArgumentsKey, endAcceptedKey } from "../../model/storage/ended-backups.ts";
-import { Omissions } from "./omissions.ts";
+import { omissionProblemsOf } from "../../client/queries/backup-coverage.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import type { ProgramProblem } from "../../model/problems/reported-problems.ts";
 import { OwnRuns } from "./restic/lease.ts";
 
 const roundMs = 15_000;
@@ -41,7 +43,12 @@ const messageLengthMax = 360;
 /** `words` are the arguments of `muster add` that would install the add-on again. */
 export async function runBackups(running: RunContext, words: readonly string[]): Promise<void> {
   const { client, self, values, signal, log } = running;
-  const omissions = new Omissions(client, self, values);
+  let omissions: readonly ProgramProblem[] = [];
+  const deployments = async (): Promise<readonly ListedDeployment[]> => {
+    const listed = await client.deployments(self.namespace);
+    omissions = omissionProblemsOf(self, listed.filter(isKnown), values);
+    return listed;
+  };
   let controller: Controller | undefined;
   let outage: { readonly message: string; readonly count: number } | undefined;
   const failed = (error: unknown): void => {
@@ -52,7 +59,10 @@ export async function runBackups(running: RunContext, words: readonly string[]):
   const reporting = keepReporting(running, () => {
     const own = controller && reportOf(self, controller.status, controller.coverage, Date.now());
     // The agent takes only so many problems, so the omissions come last.
-    const report = own && { ...own, problems: [...own.problems, ...omissions.problems] };
+    const report = own && {
+      problems: [...own.problems, ...omissions],
+      gauges: [{ name: "backup_omitted_places", labels: {}, value: omissions.length }, ...own.gauges],
+    };
     // A few failures are normal during a leader election.
     if (outage === undefined || outage.count < 5) return controller?.coverage && report;
     return {
@@ -63,7 +73,7 @@ export async function runBackups(running: RunContext, words: readonly string[]):
   for (; !signal.aborted; await sleep(retryMs, signal))
     await withLock(client.stores, { store: self, lock: "controller" }, { signal }, async (held) => {
       await markInstalled(running, words);
-      controller = await controllerOf({ ...running, signal: held.signal }, held, omissions);
+      controller = await controllerOf({ ...running, signal: held.signal }, held, deployments);
       while (!held.signal.aborted) {
         await controller.round().then(() => (outage = undefined), failed);
         await (outage === undefined
@@ -90,7 +100,11 @@ async function markInstalled({ client, self }: RunContext, words: readonly strin
   await client.stores.remove(self, endAcceptedKey).catch(ignoreRefusal);
 }
 
-async function controllerOf(running: RunContext, held: HeldLock, omissions: Omissions): Promise<Controller> {
+async function controllerOf(
+  running: RunContext,
+  held: HeldLock,
+  deployments: ControllerPorts["deployments"],
+): Promise<Controller> {
   const { client, self, values, signal, log } = running;
   const { repository, password, keys, of, except, schedule, within = "" } = values;
   const withinMs = Number.parseInt(within, 10) * (within.endsWith("m") ? 60_000 : 1_000);
@@ -134,11 +148,7 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
       destination: destinationOf(running, snapshots, lineage, { withRepository: useRepository, checks }),
       checks,
       describe,
-      async deployments() {
-        const listed = await client.deployments(self.namespace);
-        await omissions.update(listed);
-        return listed;
-      },
+      deployments,
       requests: () => readRequests(client, self),
       async removeRequest({ key, version }) {
         await client.stores.remove(self, key, { ifVersion: version }).catch((error: unknown) => {

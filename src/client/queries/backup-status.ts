@@ -52,6 +52,8 @@ const statusSchema = v.object({
   /** A digest of the repository's address. The entries are reset when the address changes. */
   destination: v.optional(v.string()),
   data: v.array(dataStatusSchema),
+  /** The deployments with files that no backup contains, and the shared volumes that they mount, as `volume:NAME`. */
+  incomplete: v.optional(v.array(v.string())),
   /** The reason why old backups could not be removed. */
   retentionFailure: v.optional(v.string()),
   /** The identities that two volumes have had at the same time. Retention counts each of these volumes separately. */
@@ -89,7 +91,7 @@ export interface InstalledBackup {
 }
 
 export type DataBackup = DataBackupStatus &
-  Pick<BackupStatus, "hasRepository" | "check"> &
+  Pick<BackupStatus, "hasRepository" | "check" | "incomplete"> &
   Omit<InstalledBackup, "status">;
 
 /** Any editor can set the label, but only an operator can set `api`. */
@@ -154,8 +156,13 @@ export function backupsOf(installed: readonly InstalledBackup[], data: DataRef):
       ({ status, ...source }) =>
         status?.data
           .filter(covers)
-          .map((one) => ({ ...one, ...source, hasRepository: status.hasRepository, check: status.check })) ??
-        [],
+          .map((one) => ({
+            ...one,
+            ...source,
+            hasRepository: status.hasRepository,
+            check: status.check,
+            incomplete: status.incomplete,
+          })) ?? [],
     )
     .toSorted((a, b) => (b.last?.atMs ?? 0) - (a.last?.atMs ?? 0));
 }

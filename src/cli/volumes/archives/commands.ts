@@ -23,6 +23,7 @@ import { timeoutOption } from "../snapshots/progress.ts";
 import { forgetLostOption } from "../snapshots/restore.ts";
 import { findSnapshot } from "../snapshots/snapshot-argument.ts";
 import { pauseLimitOption } from "../snapshots/take.ts";
+import { partialOption, refuseWholeDeployment } from "../omitted-data.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { parseMachine } from "../volume-move.ts";
 import { candidatesOf } from "../volume-target.ts";
@@ -52,6 +53,7 @@ export function registerImport(volume: VolumeCommand, context: CliContext): void
     )
     .option(...envFileOption)
     .option(...profileOption)
+    .option(...partialOption("with -f"))
     .option("--replace", "replace the volume's data, and keep that data as a snapshot")
     .option(...forgetLostOption)
     .option("--node <name>", "the machine for a volume that does not exist yet", flag(parseMachine))
@@ -64,7 +66,11 @@ export function registerImport(volume: VolumeCommand, context: CliContext): void
       const node = nodeName === undefined ? undefined : await findNode(client, nodeName);
       if (namesProject(flags, text)) {
         const project = await readProject(flags, explicitNamespace(command, flags, context), context);
-        return importProject(invocation, project, { ...options, ...omitUndefined({ node }) });
+        return importProject(invocation, project, {
+          ...options,
+          ...omitUndefined({ node }),
+          isPartial: flags.partial === true,
+        });
       }
       if (text === undefined || !path)
         throw usageFailure(
@@ -77,6 +83,7 @@ export function registerImport(volume: VolumeCommand, context: CliContext): void
           "pipe a tar archive into the command, or name a folder or a file",
         );
       const target = await findImportTarget(client, await candidatesOf(client, text, flags.namespace));
+      await refuseWholeDeployment(client, { text, namespace: flags.namespace }, "archive");
       const label = path === "-" ? "standard input" : path;
       const source = {
         ...target,
@@ -121,6 +128,7 @@ export function registerExport(volume: VolumeCommand, context: CliContext): void
         );
       checkDestination(context, path);
       const source = { ...(await findSource(client, text, flags.namespace)), withinMs };
+      await refuseWholeDeployment(client, { text, namespace: flags.namespace }, "archive", [source.volume]);
       if (path === "-") return void (await exportToOutput(invocation, source));
       const done = await exportToFolder(invocation, source, path);
       await show(
@@ -133,14 +141,20 @@ export function registerExport(volume: VolumeCommand, context: CliContext): void
     });
 }
 
-function namesProject({ file, envFile, profile }: FileFlags, data: string | undefined): boolean {
+function namesProject(
+  { file, envFile, profile, partial }: FileFlags & { readonly partial?: true },
+  data: string | undefined,
+): boolean {
   if (file.length > 0 && data !== undefined)
     throw usageFailure(
       "-f names a Compose file, and cannot be used with a volume",
       "give a folder or an archive as the second argument, without -f",
     );
-  if (file.length === 0 && envFile.length + profile.length > 0)
-    throw usageFailure("--env-file and --profile require a Compose file", "specify the file with -f");
+  if (file.length === 0 && (envFile.length + profile.length > 0 || partial === true))
+    throw usageFailure(
+      "--env-file, --profile and --partial require a Compose file",
+      "specify the file with -f",
+    );
   return file.length > 0;
 }
 

@@ -10,7 +10,9 @@ import {
   type NamespaceState,
 } from "../../../addons/backup/namespace-state.ts";
 import { backupsFor, chooseLatest, isBackupOf, ownFirst } from "../../../addons/backup/restore-plan.ts";
-import type { Selection } from "../../../client/queries/backup-coverage.ts";
+import { CommandFailure } from "../../../client/failures.ts";
+import { omissionProblemsOf, type Selection } from "../../../client/queries/backup-coverage.ts";
+import { namedOrMounting } from "../../../client/queries/omitted-places.ts";
 import { readAll } from "../../../client/queries/known-views.ts";
 import { joined } from "../../../format/counting.ts";
 import { allKnown } from "../../../model/deployment/listed-deployment.ts";
@@ -68,6 +70,13 @@ export async function restoreNamespace(
     });
   for (const data of missing.filter((one) => !expendable.includes(one)))
     await attempt(data, async () => {
+      // The deployment would start without its omitted files.
+      if (omissionFailures(run, namedOrMounting(data, state.views)).length > 0)
+        throw new CommandFailure({
+          code: "conflict",
+          message: `${formatData(data)} was not restored, because its backup is incomplete`,
+          next: "exclude the omitted files and repeat the command, or restore the volumes by name",
+        });
       const done = await restoreMissing(run, data);
       if (done !== undefined) restored.push(done);
       else if (!isRestored(run, data)) kept.push(data);
@@ -95,7 +104,8 @@ export async function restoreNamespace(
   for (const data of expendable)
     if (!placesOf(state, data).some(({ view }) => blocked.includes(view)))
       await attempt(data, async () => emptied.push(await startEmpty(run, data)));
-  const isUnchanged = restored.length + emptied.length + failures.size === 0;
+  const errors = [...omissionFailures(run, state.views), ...failures.values()];
+  const isUnchanged = restored.length + emptied.length + errors.length === 0;
   const summary = `${undeployed.length + doubts.size === 0 ? "no data is missing; " : ""}nothing was changed`;
   await show(
     context,
@@ -107,7 +117,7 @@ export async function restoreNamespace(
     ),
     () => (isUnchanged ? [summary] : emptied).map((line) => `${line}\n`).join(""),
   );
-  if (failures.size > 0) throw new SeveralFailures([...failures.values()]);
+  if (errors.length > 0) throw new SeveralFailures(errors);
   // A deployment may need the data of another, so the waits come last.
   await awaitUsers(invocation, restored, state.views);
 }
@@ -132,6 +142,14 @@ async function prepare(invocation: Invocation, namespace: string, consent: Conse
   const catalog = await readCatalog(client, context, addOns);
   if (catalog.backups.length === 0) throw noBackup(namespace, `of ${namespace}/*`);
   return { invocation, consent, addOns, selections, catalog, state, restoredSharedVolumes: new Set() };
+}
+
+function omissionFailures({ addOns }: Run, views: NamespaceState["views"]): readonly CommandFailure[] {
+  return addOns
+    .flatMap(({ self, values }) =>
+      values["repository"] === undefined ? [] : omissionProblemsOf(self, views, values),
+    )
+    .map(({ id: _id, ...problem }) => new CommandFailure({ code: "failed", ...problem }));
 }
 
 /** Returns undefined if the data is present by now. */

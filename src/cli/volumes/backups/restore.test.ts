@@ -278,3 +278,25 @@ test("the error for a deployment's own volume names the deployment that has its 
     expect(await run(`volume ${words}`, 1), words).toContain("name owned/imap instead");
   expect(await run("volume restore typo --backup latest", 1)).toContain("has no backup of owned/typo");
 });
+
+test("a backup that omits a host path restores only named volumes, until except names the path", async () => {
+  const { run, backUp, contentOf, declareLost, install } = await setUp("omits", []);
+  await declareLost(
+    service("db", "'data:/data', '/tmp:/tables'"),
+    service("web"),
+    service("app", "'data:/data', '/tmp:/x'"),
+  );
+  const ids = [await backUp({ name: "db" }), await backUp({ name: "web" }), await backUp({ name: "app" })];
+  const contents = () => Promise.all(["db", "web", "app"].map((name) => contentOf(name)));
+  for (const words of ["restore db", "clone db copy"])
+    expect(await run(`volume ${words} --backup latest --forget-lost`, 1)).toContain(
+      "name them: omits/db/data",
+    );
+  expect(await run("volume restore --all --backup latest --forget-lost", 1)).toContain("except=db:/tables");
+  expect(await contents()).toEqual([undefined, ids[1], undefined]);
+  await run("volume restore omits/app/data --backup latest --forget-lost");
+  await run(`${install} except=db:/tables,app:/x`);
+  await run("volume restore --all --backup latest --forget-lost");
+  expect(await contents()).toEqual(ids);
+  await run("volume restore db --backup latest");
+});

@@ -2,7 +2,7 @@
 import { changeProblem } from "../../../addons/backup/report.ts";
 import { acceptData, requestBackup, runKey } from "../../../addons/backup/requests.ts";
 import { CommandFailure } from "../../../client/failures.ts";
-import { coverageOf } from "../../../client/queries/backup-coverage.ts";
+import { coverageOf, omissionProblemsOf } from "../../../client/queries/backup-coverage.ts";
 import {
   backupStatusKey,
   parseBackupStatus,
@@ -29,7 +29,7 @@ import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { findAddOns, type AddOn } from "./list.ts";
 import { damageAdvice } from "../../../addons/backup/report.ts";
-import { omissionLines } from "../../../addons/backup/omissions.ts";
+import { namedOrMounting } from "../../../client/queries/omitted-places.ts";
 
 /** `data` has the requested entries, and `covered` has all. */
 type Result = BackupStatus & { readonly covered: BackupStatus["data"] };
@@ -52,8 +52,11 @@ export function registerBackup(volume: VolumeCommand, context: CliContext): void
       const results: DataBackupStatus[] = [];
       const failures: CommandFailure[] = [];
       for (const addOn of await findAddOns(client, namespace)) {
-        await printNotes(context, flags, await omissionLines(client, addOn, wanted));
-        const data = coveredData((await client.deployments(namespace)).filter(isKnown), addOn, wanted);
+        const views = (await client.deployments(namespace)).filter(isKnown);
+        const users = wanted === undefined ? views : namedOrMounting(wanted, views);
+        for (const { id: _id, ...problem } of omissionProblemsOf(addOn.self, users, addOn.values))
+          failures.push(new CommandFailure({ code: "failed", ...problem }));
+        const data = coveredData(views, addOn, wanted);
         if (data.length === 0) continue;
         const status = await backUp({ client, context, flags }, addOn, data, force === true);
         results.push(...status.data);

@@ -4,13 +4,12 @@ import { userAt } from "../../../../test/callers.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { notYet, waitFor } from "../../../../test/wait-for.ts";
 import { backup } from "../../../addons/backup/backup.ts";
-import { omissionLines } from "../../../addons/backup/omissions.ts";
 import { findingsOf } from "../../../addons/notify/findings.ts";
 import { FleetState } from "../../../addons/notify/fleet-state.ts";
 import { DashboardState } from "../../../addons/ui/state/dashboard-state.ts";
 import { viewModelOf } from "../../../addons/ui/state/view-model.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
-import { omissionsOf } from "../../../client/queries/backup-coverage.ts";
+import { omissionProblemsOf } from "../../../client/queries/backup-coverage.ts";
 import { backupStatusKey, readBackupStatus } from "../../../client/queries/backup-status.ts";
 import { StorePoller } from "../../../client/queries/store-poller.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
@@ -118,6 +117,7 @@ test("each place with persistent files outside the backups is named until except
     "uploads:/uploads",
     "/srv/db:/var/lib/db",
     "/srv/conf:/conf:ro",
+    "/srv/app.conf:/app.conf",
     "/run/app.sock:/app.sock",
     "/dev/shm:/shm",
     "/etc/localtime:/etc/localtime",
@@ -126,14 +126,16 @@ test("each place with persistent files outside the backups is named until except
   ];
   await apply("wiki", JSON.stringify({ name: "db", image: "web", replicas: 0, mounts }));
   const self = { namespace: "wiki", name: "backup" };
-  const views = (await client.deployments("wiki")).filter(isKnown);
-  const unnamed = [{ namespace: "wiki", name: "db", replica: 0, unnamedData: ["/var/log"] }];
-  const ids = (except?: string) => omissionsOf(self, views, { except }, unnamed).map(({ id }) => id);
+  const listed = (await client.deployments("wiki")).filter(isKnown);
+  const views = listed.map((view) => ({ ...view, unnamedData: ["/var/log"] }));
+  const problems = (except?: string) => omissionProblemsOf(self, views, { except });
+  const ids = (except?: string) => problems(except).map(({ id }) => id);
   expect(ids()).toEqual(["external db films", "omitted db /var/lib/db", "omitted db /var/log"]);
   expect(ids("volume:films,db:/var/lib/d,web:/var/log")).toEqual(ids().slice(1));
   expect([ids("db"), ids("db:/var, volume:films")]).toEqual([[], []]);
-  expect(await omissionLines(client, { self, values: { except: "volume:films" } })).toEqual([
+  expect(problems("volume:films").map(({ message, next }) => `${message}; ${next}`)).toEqual([
     "no backup contains the host path /srv/db, which db mounts at /var/lib/db; move the files to a named volume, or exclude them: muster add backup -n wiki except=volume:films,db:/var/lib/db",
+    expect.stringContaining("mount the perReplica volume own-var-log there"),
   ]);
   const added = await node.muster("add backup -n wiki --no-wait except=db:/var/lib/db");
   expect([added.code, added.errors.match(/no backup contains [^;]*/g)]).toEqual([
@@ -142,7 +144,7 @@ test("each place with persistent files outside the backups is named until except
   ]);
 });
 
-test("the volume of a job gets backups, and a snapshot names the host path that it omits", async () => {
+test("the volume of a job gets backups", async () => {
   await apply(
     "jobs",
     "{name: report, image: job, job: {tries: 1}, entrypoint: [/job, '0'], mounts: ['data:/data', '/tmp:/out']}",
@@ -150,18 +152,6 @@ test("the volume of a job gets backups, and a snapshot names the host path that 
   await protect("jobs");
   const status = await readBackupStatus(client, { namespace: "jobs", name: "backup" });
   expect(status?.data.map(({ of }) => of.name)).toEqual(["db", "report"]);
-  expect(await errorsOf("volume snapshot jobs/report")).toContain("the snapshot omits the host path /tmp");
-});
-
-test("a snapshot of a shared volume names the host paths of the deployments that mount it", async () => {
-  await apply(
-    "pics",
-    "{name: web, image: web, mounts: [{volume: files, target: /f, shared: true}, '/tmp:/db']}",
-  );
-  for (const data of ["web", "volume:files"])
-    expect(await errorsOf(`volume snapshot -n pics ${data} --name ${data.at(0)}`)).toContain(
-      "which web mounts at /db",
-    );
 });
 
 test("an editor cannot change the parameters in the command that resumes ended backups", async () => {

@@ -2,15 +2,11 @@
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { isBackupAddOn } from "../../../client/queries/backup-status.ts";
 import { findEndedBackups } from "../../../client/queries/ended-backups.ts";
-import { formatPlace, namedOrMounting, omittedPlacesOf } from "../../../client/queries/omitted-places.ts";
 import { listStores } from "../../../client/queries/store-quorum.ts";
-import { findUnnamedData } from "../../../client/queries/unnamed-data.ts";
 import { formatEndedBackups, formatStoppedBackups } from "../../../format/backup-advice.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
-import { ignoreRefusal } from "../../../model/problems/problem.ts";
 import { sanitize } from "../../../model/sanitize.ts";
-import type { DataRef } from "../../../model/storage/snapshot.ts";
 import type { EndedBackups, StoreKey } from "../../../model/storage/store.ts";
 import { keptVolumesOf } from "../../../model/storage/volumes.ts";
 
@@ -65,20 +61,6 @@ export async function deletedAddOnLines(
     for (const ended of found) lines.set(deploymentName(ended.addOn), endedLine(ended));
   }
   return lines;
-}
-
-/** Names the places with persistent files that the users of the data have outside its snapshot. */
-export async function snapshotOmissions(client: MusterClient, of: DataRef): Promise<readonly string[]> {
-  const listed = (await client.deployments(of.namespace).catch(ignoreRefusal)) ?? [];
-  const views = namedOrMounting(of, listed.filter(isKnown));
-  const { holders } = await findUnnamedData(client, views);
-  const places = views.flatMap(({ spec }) => omittedPlacesOf(spec, holders)).map(formatPlace);
-  const separate = (of.name === undefined ? [] : views)
-    .flatMap(({ spec }) => keptVolumesOf(spec))
-    .flatMap(({ name, volume, stores }) =>
-      stores ? [] : `the volume ${volume}, which has its own snapshots as ${name ?? `volume:${volume}`}`,
-    );
-  return [...places, ...new Set(separate)].map((place) => `the snapshot omits ${place}`);
 }
 
 /** Returns the advice for a namespace whose backups have ended, if they have. */

@@ -105,10 +105,12 @@ test.each([
   expect(await run("volume import")).toMatchObject({ code: 1, errors: expect.stringContaining(message) });
 });
 
-test("a volume of the project that the files do not name is noted", async () => {
+test("a volume of the project that the files do not name needs --partial", async () => {
   const { write, volume, run } = project("unlisted", withFolder);
   write("bin/volume-inspect", [{ ...volume, Labels: { "com.docker.compose.project": "unlisted" } }]);
-  expect((await run("volume import")).errors).toContain("unlisted_db is not imported");
+  const errors = expect.stringContaining("unlisted_db is not imported");
+  expect(await run("volume import")).toMatchObject({ code: 1, errors });
+  expect(await run("volume import --partial")).toMatchObject({ code: 0, errors });
 });
 
 test("a folder needs no Docker, and an empty folder does not replace its volume", async () => {
@@ -199,4 +201,15 @@ test("an export fails if it lacks the volume of an image's VOLUME, and names a c
   expect([code, readFileSync(join(folder, "data/photo"), "utf8")]).toEqual([1, "photo"]);
   expect(errors).toContain("muster volume export unnamed/web/own-db.0 FOLDER");
   expect(await node.muster(`volume export unnamed/web/own-db.0 ${folder}/db`)).toMatchObject({ code: 0 });
+});
+
+test("an export fails if a service has a host path on another machine", async () => {
+  const fields = '"], deploy: { placement: { constraints: [node.hostname==n2] } }';
+  const { folder, run } = project("bound", withFolder.replace('"]', `", "/tmp:/tables${fields}`));
+  await run("volume import --partial", "");
+  expect(await run("apply --wait --switch-data")).toMatchObject({ code: 0 });
+  await Bun.$`rm -r ${folder}/data`;
+  const { code, errors } = await run("volume export", "");
+  expect([code, readFileSync(join(folder, "data/photo"), "utf8")]).toEqual([1, "photo"]);
+  expect(errors).toContain("the export lacks the host path /tmp, which web mounts at /tables");
 });

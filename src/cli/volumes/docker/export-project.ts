@@ -10,6 +10,9 @@ import { keptVolumesOf } from "../../../model/storage/volumes.ts";
 import { show } from "../../root.ts";
 import { findTarget } from "../archives/archive-target.ts";
 import { checkFolder, exportToFolder, type Exported } from "../archives/export-archive.ts";
+import { formatPlace, omittedPlacesOf, type OmittedPlace } from "../../../client/queries/omitted-places.ts";
+import { SeveralFailures } from "../../terminal/failure.ts";
+import { declaredIn } from "../volume-target.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import { Docker } from "./docker.ts";
 import { findRunning, findStored, hasEntries, type Project, type StoredVolumes } from "./project.ts";
@@ -89,12 +92,35 @@ export async function exportProject(
     ...absent.map((volume) => `the fleet has no volume ${volume}, so none was exported`),
     ...(await laterWriteNotes(invocation, project)),
   ]);
+  const failures = (await placesElsewhere(invocation, project)).map(
+    (place) =>
+      new CommandFailure({
+        code: "failed",
+        message: `the export lacks ${formatPlace(place)}`,
+        next: "copy those files before you start the service in Docker",
+      }),
+  );
   // Docker creates an anonymous volume only with its container, and then fills it from the image.
   if (stored.anonymous.length > 0)
-    throw new CommandFailure({
+    failures.push(new CommandFailure({
       code: "failed",
       message: `the export lacks ${joined(stored.anonymous)}, which the Compose file does not name`,
       next: `run muster volume export ${stored.anonymous[0]} FOLDER for each, and mount the folder in the service`,
+    }));
+  if (failures.length > 0) throw new SeveralFailures(failures);
+}
+
+/** Returns the host paths and CSI volumes that Docker on this computer cannot mount. */
+async function placesElsewhere({ client, context }: Invocation, project: Project): Promise<readonly OmittedPlace[]> {
+  const local = context.remote === undefined ? (await client.status()).id : undefined;
+  const views = await declaredIn(client, project.namespace);
+  return views
+    .filter(({ name }) => project.specs.some((spec) => spec.name === name))
+    .flatMap((view) => {
+      const isLocal = [...(view.homes ?? []), ...view.replicas].every(({ node }) => node === local);
+      return omittedPlacesOf(view).filter((place) =>
+        place.kind === "external" ? place.storage === "csi" : place.kind === "bind" && !isLocal,
+      );
     });
 }
 

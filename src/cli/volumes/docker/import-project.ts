@@ -8,6 +8,8 @@ import type { NodeId } from "../../../model/ids.ts";
 import { keptVolumesOf } from "../../../model/storage/volumes.ts";
 import { importArchives, type ImportOptions, type ImportSource } from "../archives/import-archives.ts";
 import { folderSource } from "../archives/sources.ts";
+import { dataBindsOf } from "../../../model/storage/replica-data.ts";
+import { refuseOmissions } from "../omitted-data.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import { composeLabels, Docker, type DockerContainer, type DockerVolume } from "./docker.ts";
 import { placeVolume } from "./placement.ts";
@@ -20,14 +22,13 @@ import {
   refuseRunningReplicas,
   refuseUnnamedVolumes,
   writersOf,
-  writtenPathsOf,
   type Directory,
 } from "./sources.ts";
 
 export async function importProject(
   invocation: Invocation,
   project: Project,
-  { node, ...options }: ImportOptions & { readonly node?: NodeId },
+  { node, isPartial, ...options }: ImportOptions & { readonly node?: NodeId; readonly isPartial: boolean },
 ): Promise<void> {
   const { client, context, flags } = invocation;
   const { namespace, dockerProject, namedVolumes, specs } = project;
@@ -50,6 +51,8 @@ export async function importProject(
   refuseOtherFolders(project, state.containers);
   if (options.replace !== true) refuseExisting(namespace, directories, stored);
   refuseRunningUsers(namespace, directories, running);
+  const omissions = [...bindOmissionsOf(project), ...unlistedVolumesOf(project, state.volumes)];
+  refuseOmissions(omissions, isPartial);
   const nodes = await client.nodes();
   const local = context.remote === undefined ? nodes.find(({ self }) => self)?.id : undefined;
   const facts = { specs, nodes, local, stored: stored.nodes };
@@ -77,10 +80,7 @@ export async function importProject(
       ...(node === undefined ? placeVolume(volume, facts) : { node }),
     });
   }
-  await printNotes(context, flags, [
-    ...omissionsOf(project, directories, stored),
-    ...unlistedNotes(project, state.volumes),
-  ]);
+  await printNotes(context, flags, [...absenceNotes(project, directories, stored), ...omissions]);
   // The restores of a first import would only note that no deployment mounts the volumes yet.
   await importArchives({ ...invocation, hidesNotes: stored.nodes.size === 0 }, sources, options);
 }
@@ -131,8 +131,8 @@ function refuseRunningUsers(
     });
 }
 
-/** Describes the project's data that the import does not bring. */
-function omissionsOf(project: Project, directories: readonly Directory[], stored: StoredVolumes): string[] {
+/** Describes the project's volumes that have no data anywhere. */
+function absenceNotes(project: Project, directories: readonly Directory[], stored: StoredVolumes): string[] {
   const isAbsent = ({ volume }: { readonly volume: string }): boolean =>
     !stored.nodes.has(volume) && !directories.some((one) => one.volume === volume);
   return [
@@ -145,19 +145,26 @@ function omissionsOf(project: Project, directories: readonly Directory[], stored
     ...project.folders
       .filter(isAbsent)
       .map(({ path, volume }) => `${folderLabel(path)} does not exist, so ${volume} starts empty`),
-    ...project.specs.flatMap((spec) =>
-      writtenPathsOf(spec)
-        .filter(hasEntries)
-        .map(
-          (path) =>
-            `${path} is not imported, because ${spec.name} mounts it by its absolute path on the machine that runs it${relativePathHint(path, project.projectFolder) || `; to move it, mount a named volume there, and run muster volume import ${project.namespace}/volume:NAME ${shellWord(path)}`}`,
-        ),
-    ),
   ];
 }
 
+function bindOmissionsOf(project: Project): string[] {
+  return project.specs.flatMap((spec) =>
+    dataBindsOf(spec.template)
+      .map(({ source }) => source)
+      .filter(hasEntries)
+      .map(
+        (path) =>
+          `${path} is not imported, because ${spec.name} mounts it by its absolute path on the machine that runs it${relativePathHint(path, project.projectFolder) || `; to move it, mount a named volume there, and run muster volume import ${project.namespace}/volume:NAME ${shellWord(path)}`}`,
+      ),
+  );
+}
+
 /** Describes the project's volumes that are not in the files, such as those of an override file. */
-function unlistedNotes({ dockerProject, namedVolumes }: Project, volumes: readonly DockerVolume[]): string[] {
+function unlistedVolumesOf(
+  { dockerProject, namedVolumes }: Project,
+  volumes: readonly DockerVolume[],
+): string[] {
   return volumes
     .filter(
       ({ Labels, Mountpoint }) => Labels[composeLabels.project] === dockerProject && hasEntries(Mountpoint),

@@ -153,7 +153,7 @@ export function refuseRunningReplicas(
   }
 }
 
-export function writtenPathsOf({ template }: DeploymentSpec): readonly string[] {
+function writtenPathsOf({ template }: DeploymentSpec): readonly string[] {
   return mainContainer(template).mounts.flatMap((mount) =>
     mount.kind === "bind" && !mount.readOnly ? mount.source : [],
   );

@@ -88,7 +88,11 @@ test("volumes of one service stay together when the source's node takes no more 
 test("an editor cannot clone undeclared data that an operator-only deployment has written or mounted", async () => {
   const host = "{name: db, image: web, mounts: [data:/data, /srv:/host]}";
   await root.apply("bank", [host]);
-  expect(await root.run("volume clone --all bank seed-copied")).toContain("not cloned: the host path /srv");
+  expect(await root.exitsWith(1, "volume clone --all bank seed-copied")).toContain("add --partial");
+  expect(await root.run("volume ls -n seed-copied --json")).toBe("[]\n");
+  expect(await root.run("volume clone --all bank seed-copied --partial")).toContain(
+    "not cloned: the host path /srv",
+  );
   await root.apply("small", [db]);
   await root.run("volume clone --all small seed-mounted");
   await root.apply("seed-mounted", [host]);

@@ -47,6 +47,7 @@ import { addToVolumeList } from "./volume-list.ts";
 interface Options {
   readonly fromBackups: boolean;
   readonly replace: boolean;
+  readonly isPartial: boolean;
 }
 
 interface Clone {
@@ -180,7 +181,7 @@ async function prepare(
       message: `${joined(occupied)} already ${occupied.length === 1 ? "has" : "have"} data; nothing was changed`,
       next: "choose another target, or add --replace, which keeps the present data as snapshots",
     });
-  const omissions = await omissionNotes(client, from, into, sources);
+  const omissions = await omissionNotes(client, from, into, sources, options.isPartial);
   const undeclared = steps.flatMap((step) => (step.isDeclared ? [] : formatData(step.into)));
   const unused =
     undeclared.length === 0

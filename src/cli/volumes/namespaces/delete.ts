@@ -23,7 +23,6 @@ import { shortId } from "../../../model/ids.ts";
 import { systemNamespace } from "../../../model/permissions/caller.ts";
 import { hasCode, ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
 import { sanitize } from "../../../model/sanitize.ts";
-import { volumesOf } from "../../../model/storage/volumes.ts";
 import { waitWithProgress } from "../../deployments/wait-with-progress.ts";
 import { show } from "../../root.ts";
 import { confirm } from "../../terminal/confirm.ts";
@@ -178,13 +177,8 @@ function refuseDrivers(namespace: string, listed: readonly ListedDeployment[]): 
 function keptNotes(listed: readonly ListedDeployment[]): readonly string[] {
   const places = listed
     .filter(isKnown)
-    .flatMap(({ spec }) =>
-      omittedPlacesOf(spec).filter(
-        (place) =>
-          place.kind !== "external" ||
-          volumesOf(spec).some(({ volume, storage }) => volume === place.volume && storage === "network"),
-      ),
-    );
+    .flatMap(omittedPlacesOf)
+    .filter((place) => place.kind === "bind" || (place.kind === "external" && place.storage === "network"));
   return places.map((place) => `not deleted: ${formatPlace(place)}`);
 }
 

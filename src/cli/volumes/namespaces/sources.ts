@@ -12,7 +12,6 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { coverageOf, selectedUsersOf } from "../../../client/queries/backup-coverage.ts";
 import { readConfirmed } from "../../../client/queries/known-views.ts";
 import { formatPlace, omittedPlacesOf } from "../../../client/queries/omitted-places.ts";
-import { findUnnamedData } from "../../../client/queries/unnamed-data.ts";
 import { joined } from "../../../format/counting.ts";
 import { configStoreName } from "../../../model/storage/config.ts";
 import { csiStoreName } from "../../../model/storage/csi.ts";
@@ -30,6 +29,7 @@ import { readState, type FoundBackup, type FoundCatalog } from "../backups/list.
 import { findElsewhere } from "../../../applying/volumes/unfinished.ts";
 import { shortId } from "../../../model/ids.ts";
 import { ignoreRefusal } from "../../../model/problems/problem.ts";
+import { refuseOmissions } from "../omitted-data.ts";
 import { readVolumeList } from "./volume-list.ts";
 
 /** The volumes of one snapshot or backup. */
@@ -199,19 +199,20 @@ export function backupSources(from: Namespace, catalog: FoundCatalog): readonly 
   return sources;
 }
 
-/** Returns a note for each part of the source that the target does not get. */
+/** Returns a note for each part of the source that the target does not get. Throws for data, unless `isPartial`. */
 export async function omissionNotes(
   client: MusterClient,
   from: Namespace,
   into: Namespace,
   sources: readonly Source[],
+  isPartial: boolean,
 ): Promise<readonly string[]> {
-  const { holders } = await findUnnamedData(client, from.views);
-  const places = from.views.flatMap(({ spec }) => omittedPlacesOf(spec, holders));
-  const notes = places.map(
-    (place) =>
-      `not cloned: ${formatPlace(place)}${place.kind === "unnamed" ? "" : `; if ${into.name} mounts the same storage, it changes the data of ${from.name}`}`,
-  );
+  const places = from.views
+    .flatMap(omittedPlacesOf)
+    .map(
+      (place) =>
+        `not cloned: ${formatPlace(place)}${place.kind === "unnamed" ? "" : `; if ${into.name} mounts the same storage, it changes the data of ${from.name}`}`,
+    );
   const isCloned = ({ namespace, name, volume }: DataRef & { readonly volume: string }): boolean =>
     sources.some(({ of, volumes, shared }) =>
       name === undefined
@@ -226,8 +227,12 @@ export async function omissionNotes(
       .filter((use) => !isCloned(use))
       .map(({ name, volume }) => (name === undefined ? volume : `${name}/${volume}`)),
   );
-  const reason = sources.some(({ backup }) => backup !== undefined) ? "backup" : "data yet";
-  notes.push(...[...lacking].map((volume) => `not cloned: the volume ${volume}, which has no ${reason}`));
+  const fromBackups = sources.some(({ backup }) => backup !== undefined);
+  const absent = [...lacking].map(
+    (volume) => `not cloned: the volume ${volume}, which has no ${fromBackups ? "backup" : "data yet"}`,
+  );
+  const notes = [...places, ...absent];
+  refuseOmissions(fromBackups ? notes : places, isPartial);
   const stores = (await client.stores.list(from.name))
     .map(({ name }) => name)
     .filter((name) => ![configStoreName, csiStoreName, ...from.addOns].includes(name));

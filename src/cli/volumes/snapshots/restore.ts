@@ -8,6 +8,7 @@ import { cloneBackup } from "../backups/clone.ts";
 import { restoreNamespace } from "../backups/restore-all.ts";
 import { restoreBackup } from "../backups/restore.ts";
 import { cloneNamespace } from "../namespaces/clone.ts";
+import { partialOption, refuseWholeDeployment } from "../omitted-data.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { dataHelp, resolveData } from "./data-argument.ts";
 import { timeoutOption } from "./progress.ts";
@@ -59,12 +60,14 @@ export function registerRestore(volume: VolumeCommand, context: CliContext): voi
           "name one snapshot or backup to restore",
           "use DATA@NAME, DATA --backup latest, DATA --backup ID, or --all --backup latest",
         );
-      if (backup !== undefined)
-        return restoreBackup(invocation, await resolveData(client, text, flags.namespace), backup, {
-          ...consent,
-          ...omitUndefined({ inPlace }),
-        });
+      const named = { text, namespace: flags.namespace };
+      if (backup !== undefined) {
+        const data = await resolveData(client, text, flags.namespace);
+        await refuseWholeDeployment(client, named, "backup");
+        return restoreBackup(invocation, data, backup, { ...consent, ...omitUndefined({ inPlace }) });
+      }
       const { snapshot, argument } = await findSnapshot(client, text, flags.namespace);
+      await refuseWholeDeployment(client, named, "snapshot", snapshot.volumes);
       const of = await restoreTarget(
         client,
         snapshot,
@@ -92,43 +95,50 @@ export function registerClone(volume: VolumeCommand, context: CliContext): void 
     .option("--all", "copy all volumes of a namespace, from the live data or with --backup latest")
     .option("--backup <id>", "copy from the backup add-on's repository: latest, or an ID")
     .option("--path <path>", "with --backup: copy only this file or directory, given as VOLUME/PATH")
+    .option(...partialOption("with --all"))
     .option("--replace", "replace the target's data, and keep that data as a snapshot")
     .option(...forgetLostOption)
     .option(...skipDamagedOption)
     .addOption(timeoutOption())
-    .action(async (text, target, { all, backup, path, replace, forgetLost, skipDamaged }, command) => {
-      const flags = command.optsWithGlobals();
-      const client = connect(flags, context);
-      if (backup === undefined) refuseBackupOptions({ "--skip-damaged": skipDamaged, "--path": path });
-      if (all) {
-        if ((path ?? forgetLost ?? skipDamaged) !== undefined || (backup ?? "latest") !== "latest")
-          throw usageFailure(
-            "--all takes only --backup latest and --replace",
-            "for a backup's ID, --path, --forget-lost or --skip-damaged, clone one volume or deployment at a time",
-          );
-        const options = { fromBackups: backup !== undefined, replace: replace === true };
-        const once = { ...flags, printed: new Set<string>() };
-        return cloneNamespace({ client, context, flags: once }, text, target, options);
-      }
-      const into = await resolveData(client, target, flags.namespace);
-      const consent = omitUndefined({ replace, forgetLost, skipDamaged });
-      if (backup !== undefined) {
-        if (text.includes("@"))
-          throw usageFailure(
-            "name one snapshot or backup to clone",
-            "use DATA@NAME TARGET, or DATA TARGET --backup latest|ID",
-          );
-        return cloneBackup(
-          { client, context, flags },
-          { text, namespace: flags.namespace, id: backup, path },
-          into,
-          consent,
-        );
-      }
-      const { snapshot, argument } = await findSnapshot(client, text, flags.namespace);
-      const request = { snapshot: snapshotKeyOf(snapshot), into, ...consent };
-      await runRestore({ client, context, flags }, request, argument, "cloned");
-    });
+    .action(
+      async (text, target, { all, backup, path, partial, replace, forgetLost, skipDamaged }, command) => {
+        const flags = command.optsWithGlobals();
+        const client = connect(flags, context);
+        if (backup === undefined) refuseBackupOptions({ "--skip-damaged": skipDamaged, "--path": path });
+        if (all) {
+          if ((path ?? forgetLost ?? skipDamaged) !== undefined || (backup ?? "latest") !== "latest")
+            throw usageFailure(
+              "--all takes only --backup latest, --partial and --replace",
+              "for a backup's ID, --path, --forget-lost or --skip-damaged, clone one volume or deployment at a time",
+            );
+          const options = {
+            fromBackups: backup !== undefined,
+            replace: replace === true,
+            isPartial: partial === true,
+          };
+          const once = { ...flags, printed: new Set<string>() };
+          return cloneNamespace({ client, context, flags: once }, text, target, options);
+        }
+        if (partial)
+          throw usageFailure("--partial requires --all", "name the volumes instead, as in db/data@NAME");
+        const named = { text, namespace: flags.namespace };
+        const into = await resolveData(client, target, flags.namespace);
+        const consent = omitUndefined({ replace, forgetLost, skipDamaged });
+        if (backup !== undefined) {
+          if (text.includes("@"))
+            throw usageFailure(
+              "name one snapshot or backup to clone",
+              "use DATA@NAME TARGET, or DATA TARGET --backup latest|ID",
+            );
+          if (path === undefined) await refuseWholeDeployment(client, named, "backup");
+          return cloneBackup({ client, context, flags }, { ...named, id: backup, path }, into, consent);
+        }
+        const { snapshot, argument } = await findSnapshot(client, text, flags.namespace);
+        await refuseWholeDeployment(client, named, "snapshot", snapshot.volumes);
+        const request = { snapshot: snapshotKeyOf(snapshot), into, ...consent };
+        await runRestore({ client, context, flags }, request, argument, "cloned");
+      },
+    );
 }
 
 function refuseBackupOptions(options: Readonly<Record<string, string | true | undefined>>): void {

@@ -1,11 +1,13 @@
 /** Runs a restore for a command: shows its progress and its result, and waits for the data's users. */
 import { waitForUsers } from "../../../client/waiting/restored-users.ts";
 import { joined } from "../../../format/counting.ts";
-import type { ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
+import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { formatData, type RestoreRequest, type SnapshotOperation } from "../../../model/storage/snapshot.ts";
 import { outdateJobs } from "../../../applying/deployments/outdated-jobs.ts";
 import { historyTimeoutMs } from "../../../applying/releases/history.ts";
 import { noteOutdatedJobs } from "../outdated-jobs-note.ts";
+import { omittedPlacesOf } from "../../../client/queries/omitted-places.ts";
+import { formatVolumes } from "../omitted-data.ts";
 import { show } from "../../root.ts";
 import { waitWithProgress } from "../../deployments/wait-with-progress.ts";
 import { resultOf, runOperation, type Invocation } from "./progress.ts";
@@ -39,8 +41,9 @@ export async function runRestore(
   const before = await client.deployments(request.into.namespace);
   const done = await restoreData(invocation, request);
   await onRestored?.();
-  const replaced = done.name === undefined ? undefined : (await resultOf(client, done)).argument;
-  const undo = formatUndo(replaced, request);
+  const result = done.name === undefined ? undefined : await resultOf(client, done);
+  const replaced = result?.argument;
+  const undo = formatUndo(result && undoArgument(result, before), request);
   await show(
     context,
     flags,
@@ -49,6 +52,16 @@ export async function runRestore(
       `${formatData(done.of)} on ${done.nodeName}: ${verb} from ${source}${formatDamage(damagedFiles)}\n${undo}`,
   );
   await awaitUsers(invocation, [done], before);
+}
+
+/** Names the volumes if a restore would refuse the name of their deployment. */
+function undoArgument(
+  { snapshot, argument }: Awaited<ReturnType<typeof resultOf>>,
+  views: readonly ListedDeployment[],
+): string {
+  const view = views.filter(isKnown).find(({ name }) => name === snapshot?.of.name);
+  if (snapshot === undefined || view === undefined || omittedPlacesOf(view).length === 0) return argument;
+  return `${formatVolumes({ namespace: view.namespace, name: view.name }, snapshot.volumes)}@${snapshot.id}`;
 }
 
 /** Returns the lines about `replaced`, the snapshot with the former data. */

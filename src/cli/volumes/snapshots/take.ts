@@ -16,8 +16,8 @@ import { flag } from "../../terminal/flags.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { parseWithin } from "../volume-move.ts";
 import { dataHelp, resolveData } from "./data-argument.ts";
-import { printNotes, resultOf, runOperation, timeoutOption } from "./progress.ts";
-import { snapshotOmissions } from "../backups/warnings.ts";
+import { resultOf, runOperation, timeoutOption } from "./progress.ts";
+import { refuseWholeDeployment } from "../omitted-data.ts";
 
 export const pauseLimitOption = () =>
   new Option("--within <duration>", "fail rather than pause the containers for longer")
@@ -38,6 +38,7 @@ export function registerSnapshot(volume: VolumeCommand, context: CliContext): vo
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const of = await resolveData(client, text, flags.namespace, { allowsPart: true });
+      await refuseWholeDeployment(client, { text, namespace: flags.namespace }, "new snapshot");
       const request = { of, withinMs: within, ...omitUndefined({ name }) };
       const done = await runOperation({ client, context, flags }, ({ snapshots }) => snapshots.take(request));
       const { snapshot, argument } = await resultOf(client, done);
@@ -50,7 +51,6 @@ export function registerSnapshot(volume: VolumeCommand, context: CliContext): vo
         { snapshot: argument, ...done, ...snapshot },
         () => `${argument}: saved${content} on ${done.nodeName}${pause}\n`,
       );
-      if (flags.json !== true) await printNotes(context, flags, await snapshotOmissions(client, done.of));
     });
 }
 
