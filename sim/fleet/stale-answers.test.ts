@@ -10,6 +10,7 @@ import { staleNote } from "../../src/cli/stale-note.ts";
 import { runAgainst } from "../../src/cli/testing/cli-harness.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { watchFleet } from "../../src/client/streams/watch-fleet.ts";
+import { membershipDefaults } from "../../src/core/membership/options.ts";
 import { defined } from "../../src/model/assert.ts";
 import { rootCaller, type Caller } from "../../src/model/permissions/caller.ts";
 import { createFleet } from "../../src/node/identity/bootstrap-fleet.ts";
@@ -274,7 +275,7 @@ test("a minority writes a backup only with --partial, because it may not know ev
 });
 
 test.each([1, 2])(
-  "n%d, the last machine of two, applies, prunes, undoes and writes a backup",
+  "n%d, the last machine of two, applies, prunes, undoes and writes a backup with --partial",
   async (index) => {
     const { first } = await bootEmpty({ nodes: 2, recoverAfterMs: 3_000 });
     const plain = { name: "web", image: "web" };
@@ -290,7 +291,11 @@ test.each([1, 2])(
     expect((await muster(survivor, "ps")).out).not.toContain("nightly");
     await must(survivor, "rollout undo --application app");
     expect((await muster(survivor, "ps")).out).toContain("nightly");
-    expect(await backUp(survivor)).toMatchObject({ code: 0, out: expect.stringContaining(`(${lost.name})`) });
+    expect(await backUp(survivor)).toMatchObject({ code: 1, errors: expect.stringContaining("--partial") });
+    expect(await backUp(survivor, " --partial")).toMatchObject({
+      code: 0,
+      out: expect.stringContaining(`(${lost.name})`),
+    });
   },
 );
 
@@ -366,4 +371,39 @@ test("the errors of a store whose every copy was lost in a restore lead to its r
   expect((await muster(other, recover)).errors).toContain("--even-empty");
   await must(other, `${recover} --even-empty`);
   await must(other, "store set flags mode new");
+});
+
+test("a machine that has been dead for an hour fails a deletion and a clone until it is forgotten, also on a newer machine", async () => {
+  const { first, last } = await bootEmpty({});
+  const db = (node: SimulatedNode) => ({
+    name: "db",
+    image: "web",
+    mounts: ["data:/data"],
+    place: { on: [`node=${node.name}`] },
+  });
+  // No spec leads to these volumes.
+  for (const [name, node] of [
+    ["db", last],
+    ["near", first],
+  ] as const) {
+    await must(first, `apply -n old --wait -f ${fileOf("db", { ...db(node), name })}`);
+    await must(first, `delete old/${name} --wait`);
+  }
+  world.powerOff(last);
+  await world.run(membershipDefaults.forgetAfterMs + 60_000);
+  const newer = world.addNode();
+  await world.startAgent(newer);
+  await process.run(15_000);
+  const deletion = "delete --all --volumes --yes -n old";
+  for (const words of ["volume clone --all old copy", deletion])
+    expect(await muster(newer, words)).toMatchObject({
+      code: 1,
+      errors: expect.stringContaining(`n3 (${last.id})`),
+    });
+  expect((await muster(newer, `apply -n old -f ${fileOf("db", db(first))}`)).errors).toContain(
+    "has not finished",
+  );
+  await must(newer, `node forget ${last.id} --yes`);
+  await must(newer, deletion);
+  await must(newer, `apply -n old --wait -f ${fileOf("db", db(first))}`);
 });

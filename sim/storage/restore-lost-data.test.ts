@@ -8,7 +8,8 @@ import {
   type SnapshotKey,
   type SnapshotOperation,
 } from "../../src/model/storage/snapshot.ts";
-import { unknownDataNode } from "../../src/backup/saved-data.ts";
+import { unknownDataNode } from "../../src/model/storage/unknown-data-node.ts";
+import { dataNodesField } from "../../src/backup/saved-data.ts";
 import { isLong } from "../../test/rounds.ts";
 import type { Doubles, SimulatedNode } from "../world/world.ts";
 import { data, key, OneVolume, plainSpec, replicatedSpec } from "./one-volume.ts";
@@ -428,3 +429,51 @@ test.if(isLong)(
     expect(await firstFiles(fleet)).toEqual(["restored"]);
   },
 );
+
+test.each([data, { ...data, perReplica: true as const }])(
+  "each replica of a restored everywhere deployment waits for its own restore (%#)",
+  async (mount) => {
+    const spec: DeploymentSpec = { ...plainSpec([mount]), place: { everywhere: true } };
+    const saved = await savedEverywhere(spec);
+    await using fleet = await OneVolume.empty({ nodes: 1 });
+    const { world } = fleet;
+    await fleet.request(async (agent) => (await agent.deployments.restore(saved)) ?? { ok: false });
+    await world.startAgent(world.addNode());
+    await world.run(15_000);
+    expect(world.running()).toEqual([]);
+    for (const [count, replica] of [1, 0].entries()) {
+      await restore(fleet, { ...key, replica }, plant(world.nodes[0]));
+      await world.run(10_000);
+      expect(world.running()).toHaveLength(count + 1);
+    }
+    const files = await Promise.all(
+      world.nodes.map(async ({ volumes }) =>
+        (await volumes.list()).map(({ owner, volume }) => [
+          ...(volumes.files(owner.deployment, volume)?.keys() ?? []),
+        ]),
+      ),
+    );
+    expect(files).toEqual([[["restored"]], [["restored"]]]);
+    await world.startAgent(world.addNode());
+    await fleet.until("a replica on a further machine", () => world.running().length === 3);
+  },
+);
+
+test("volume forget ends the wait of a restored everywhere deployment", async () => {
+  const saved = await savedEverywhere({ ...plainSpec(), place: { everywhere: true } });
+  await using fleet = await OneVolume.empty({ nodes: 2 });
+  await fleet.request(async (agent) => (await agent.deployments.restore(saved)) ?? { ok: false });
+  await fleet.world.run(5_000);
+  expect(fleet.world.running()).toEqual([]);
+  await fleet.request((agent, options) => agent.deployments.forgetData(key, unknownDataNode, options));
+  await fleet.until("a replica on each machine", () => fleet.world.running().length === 2);
+});
+
+/** Returns the entry in the backup of a fleet of two machines. */
+async function savedEverywhere(spec: DeploymentSpec) {
+  await using old = await OneVolume.empty({ nodes: 2 });
+  await old.declare(spec);
+  await old.until("the data of both replicas", async () => (await old.view())?.homes?.length === 2);
+  const view = defined(await old.view(), "the view");
+  return { epoch: 1, spec: view.spec, ...dataNodesField(view, [view]) };
+}

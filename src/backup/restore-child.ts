@@ -7,6 +7,7 @@ import { closeSync, constants, fstatSync, openSync, readFileSync } from "node:fs
 import * as v from "valibot";
 import { errorCode, errorMessage } from "../model/error-message.ts";
 import { ProblemError, type Problem } from "../model/problems/problem.ts";
+import { shortList } from "../model/short-list.ts";
 import { issueNodeCertificate } from "../node/identity/certificates.ts";
 import { createAuthority } from "../node/identity/bootstrap-fleet.ts";
 import {
@@ -19,6 +20,7 @@ import type { JoinDial } from "../node/identity/join.ts";
 import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../node/identity/keys.ts";
 import { restoredFiles } from "../node/identity/pending-restore.ts";
 import { backupBytesMax, readBackup, type BackupMember, type FleetKeys } from "./backup-file.ts";
+import { withRestoreMarkers } from "./restore-markers.ts";
 
 const requestSchema = v.object({
   /**
@@ -27,6 +29,8 @@ const requestSchema = v.object({
    */
   dataDirectory: v.exactOptional(v.string()),
   file: v.string(),
+  /** Accepts a backup that lacks a part of the fleet. */
+  isPartial: v.optional(v.boolean()),
   /** Replaces the view size of the backup. */
   viewSize: v.optional(v.number()),
   passphrase: v.exactOptional(v.string()),
@@ -41,15 +45,20 @@ export async function restoreMain(dial: JoinDial): Promise<number> {
   const text = await Bun.stdin.text();
   if (text === "") return 0;
   try {
-    const { dataDirectory, file, passphrase, viewSize } = v.parse(requestSchema, JSON.parse(text));
+    const { dataDirectory, file, isPartial, passphrase, viewSize } = v.parse(requestSchema, JSON.parse(text));
     const { fleet, members, ...saved } = readBackup(readAll(file), file, passphrase);
+    if (isPartial !== true) refuseGaps(file, saved.missing);
     const addresses = members.flatMap((member) => member.addresses);
     if (dataDirectory === undefined)
       await throwIfMembersAlive(file, fingerprintOf(fleet.rootPem), members, dial);
     else {
       const keys =
         viewSize === undefined || viewSize === fleet.viewSize ? fleet : await resized(fleet, viewSize);
-      saveIdentity(dataDirectory, await newMember(keys), restoredFiles({ ...saved, addresses }));
+      saveIdentity(
+        dataDirectory,
+        await newMember(keys),
+        restoredFiles({ ...saved, addresses, documents: withRestoreMarkers(saved) }),
+      );
     }
     return 0;
   } catch (error) {
@@ -58,6 +67,15 @@ export async function restoreMain(dial: JoinDial): Promise<number> {
     await Bun.write(Bun.stdout, JSON.stringify(problem));
     return 1;
   }
+}
+
+function refuseGaps(file: string, missing: readonly string[]): void {
+  if (missing.length > 0)
+    throw new ProblemError({
+      code: "conflict",
+      message: `nothing was restored: ${file} lacks ${shortList(missing, 5)}`,
+      next: "restore a complete backup, or add --partial",
+    });
 }
 
 /** Changes the view size. New keys exclude all former machines, which still have the old size. */

@@ -105,7 +105,7 @@ function addOn(of: string | undefined, except: string | undefined): DeploymentVi
   return viewOf({ namespace, name: "backup", replicas: 1, template }, false);
 }
 
-test("after a fleet restore, every deployment waits for its backed-up volumes, unless it runs everywhere", async () => {
+test("after a fleet restore, every deployment waits for its backed-up volumes", async () => {
   const fleets = fc.tuple(...names.map((name) => deployment.map((one): Generated => ({ ...one, name }))));
   let checked = 0;
   await fc.assert(
@@ -128,13 +128,12 @@ test("after a fleet restore, every deployment waits for its backed-up volumes, u
             ...((covered.has(deploymentName(view)) && dataNodesField(view, views).dataNodes) || []),
           ])
           .map(({ replica }) => replica);
-      const mustWait = fleet.filter(({ kind }) => kind !== "everywhere");
       for (const data of coverageOf(views, { of, except }).data) {
-        if (mustWait.some(({ name }) => name === data.of.name))
+        if (fleet.some(({ name }) => name === data.of.name))
           expect(awaitedSlots(data.of.name ?? "")).toEqual(expect.arrayContaining(data.replicas));
         for (const volume of data.sharedVolumes) {
           // Any deployment that mounts a plain shared volume would create it empty.
-          const users = mustWait.filter((one) => hasPlainVolumes(one) && one.plain.includes(volume));
+          const users = fleet.filter((one) => hasPlainVolumes(one) && one.plain.includes(volume));
           for (const { name, replicas } of users)
             expect(awaitedSlots(name), `${name} waits for ${volume}`).toEqual(
               expect.arrayContaining([...Array(Math.max(1, replicas)).keys()]),

@@ -453,6 +453,8 @@ export interface VolumesView extends Page {
   readonly csi?: readonly CsiVolumeView[];
   /** Names of the nodes that did not respond. Their volumes are missing. */
   readonly unreachable: readonly string[];
+  /** The machines that are no longer listed after an hour of silence, and were not forgotten. Absent if there are none. */
+  readonly lost?: readonly { readonly node: NodeId; readonly nodeName: string }[];
 }
 
 /** An exclusive replica that stops unless an agent returns to the node in time. */

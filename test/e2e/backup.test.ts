@@ -214,7 +214,8 @@ describe.skipIf(missing.length > 0)("a backup", () => {
       const directory = fleet.dataDirectory(left);
       for (const name of readdirSync(directory).filter((one) => /^(identity|muster\.db)/.test(one)))
         rmSync(join(directory, name), { recursive: true });
-      expect((await up(left, "--restore", last)).errors).toBe("");
+      expect((await up(left, "--restore", last)).errors).toContain("add --partial");
+      expect((await up(left, "--restore", last, "--partial")).errors).toBe("");
       await untilAllRuns(left);
       await fleet.untilExactly(left, "db", 1);
       expect(await fleet.text(left, "exec", "db", "--", "cat", "/data/file")).toBe("kept\n");

@@ -18,7 +18,7 @@ import { deploymentsIn } from "../../model/deployment/declaration.ts";
 import { withImagePort } from "./image-ports.ts";
 import { imageVolumeResolver } from "./image-volumes.ts";
 import { findOrphans } from "./orphans.ts";
-import { dataOf, refuseUnfinishedDeletions } from "../volumes/unfinished.ts";
+import { refuseUnfinishedData } from "../volumes/unfinished.ts";
 import { refuseOutdatedDependencies } from "./outdated-jobs.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { changesTemplate, tagsOfSpecs, type MovedTags } from "./moved-tags.ts";
@@ -108,10 +108,7 @@ export async function survey(
   const sequence = await sequenceOf(client, specs, services);
   const before = (spec: DeploymentSpec): DeploymentSpec | undefined => views.get(deploymentName(spec))?.spec;
   await options.onMessages?.(currentRemarks(declared, specs, before));
-  await refuseUnfinishedDeletions(
-    client,
-    specs.filter((spec) => !views.has(deploymentName(spec))).flatMap(dataOf),
-  );
+  await refuseUnfinishedData(client, specs, before);
   await refuseOutdatedDependencies(client, specs, async (spec) => {
     const view = views.get(deploymentName(spec));
     const isStarted = view === undefined || isStopped(view.spec) || tagsOf(spec).moved.length > 0;

@@ -154,15 +154,13 @@ export function backupsOf(installed: readonly InstalledBackup[], data: DataRef):
     .filter(({ addOn }) => addOn.namespace === data.namespace)
     .flatMap(
       ({ status, ...source }) =>
-        status?.data
-          .filter(covers)
-          .map((one) => ({
-            ...one,
-            ...source,
-            hasRepository: status.hasRepository,
-            check: status.check,
-            incomplete: status.incomplete,
-          })) ?? [],
+        status?.data.filter(covers).map((one) => ({
+          ...one,
+          ...source,
+          hasRepository: status.hasRepository,
+          check: status.check,
+          incomplete: status.incomplete,
+        })) ?? [],
     )
     .toSorted((a, b) => (b.last?.atMs ?? 0) - (a.last?.atMs ?? 0));
 }

@@ -13,6 +13,9 @@ export const backupArgumentsKey = "muster.arguments";
  */
 export const endAcceptedKey = "muster.ended";
 
+/** The document that a fleet restore creates in each namespace with off-site backups. */
+export const unfinishedRestoreName = "muster-unfinished-restore";
+
 /** Returns whether the store has a status that is newer than any acceptance of the end. */
 export function expectsBackups(values: readonly Pick<ValueView, "key" | "version">[]): boolean {
   const versionOf = (key: string): number => values.find((one) => one.key === key)?.version ?? 0;

@@ -4,6 +4,7 @@ import { callNeedsOf, sharedVolumesOf } from "../../model/deployment/template.ts
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
+import { isEverywhere } from "../../model/scheduling/constraints.ts";
 import { holderNameOf } from "../../model/storage/guest-volume.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -54,7 +55,7 @@ export async function chooseNode(ports: ChooseNodePorts, data: Data, source: Sou
   const loads = required === undefined ? users.map((view) => loadOf(data, view)) : [];
   const taken = required === undefined ? nodesOfOtherReplicas(data) : [];
   const evaluate = async (node: NodeId) => {
-    if (taken.includes(node)) throw new Error("has another replica's volume of the same name");
+    if (taken.includes(node)) throw new Error("has the volumes of another replica");
     const needed = imageBytes + (node === source.preferred && source.isConsumed === true ? 0 : source.bytes);
     const { bytes: room } = await ports.peers.call(node, methods.snapshotRoom, {}, offerTimeoutMs);
     if (room < needed)
@@ -126,11 +127,15 @@ async function nodeOfOtherVolumes(
   return nodes.find((node) => !down.includes(node));
 }
 
-/** Without `perReplica`, all replicas on a node use one directory, which the restored data would replace. */
+/**
+ * Without `perReplica`, all replicas on a node use one directory, which the restored data would replace. With
+ * `everywhere`, a node runs only one replica.
+ */
 function nodesOfOtherReplicas(data: Data): readonly NodeId[] {
-  if (data.volumes.entries().every(([name, { volume }]) => name !== volume)) return [];
+  const { homes = [], spec } = data.users.find(({ name }) => name === data.ref.name) ?? {};
+  const isSeparate = data.volumes.entries().every(([name, { volume }]) => name !== volume);
+  if (isSeparate && !isEverywhere(spec?.place)) return [];
   const slots = ownerSlots(data);
-  const homes = data.users.find(({ name }) => name === data.ref.name)?.homes ?? [];
   return homes.flatMap(({ replica, node }) => (slots.includes(replica) ? [] : node));
 }
 

@@ -3,6 +3,7 @@ import * as v from "valibot";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { defined } from "../../model/assert.ts";
 import { keepsOwnData, sharedVolumesOf } from "../../model/deployment/template.ts";
+import { isEverywhere } from "../../model/scheduling/constraints.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { OwnedVolume } from "../../ports/volume-copier.ts";
 import { countSchema, idSchema } from "../../wire/schemas/scalars.ts";
@@ -76,7 +77,9 @@ export function slotsToBind(data: Data, missing: readonly string[]): Pick<Instal
 export function ownerSlots({ ref, slot, volumes, users }: Data): number[] {
   const { replica = 0 } = ref;
   if (slot !== undefined || volumes.entries().some(([name, { volume }]) => name !== volume)) return [replica];
-  const homes = users.find(({ name }) => name === ref.name)?.homes ?? [];
+  const { homes = [], spec } = users.find(({ name }) => name === ref.name) ?? {};
+  // These replicas never share a node, although a restored fleet records the same unknown node for all.
+  if (isEverywhere(spec?.place)) return [replica];
   const node = homes.find((home) => home.replica === replica)?.node;
   return [...new Set([replica, ...homes.flatMap((home) => (home.node === node ? home.replica : []))])];
 }

@@ -18,6 +18,7 @@ export function volumeResponsesOf(rules: ViewRules, problem: Checked<Problem>) {
   const oldCopies = exactOptional(array(oldCopyViewOf(rules)));
   const allVolumes: Checked<VolumesView> = strictObject({
     nodes: array(strictObject({ node: string(), nodeName: string(), volumes, oldCopies })),
+    lost: exactOptional(array(strictObject({ node: string(), nodeName: string() }))),
     csi: exactOptional(
       array(
         strictObject({

@@ -441,7 +441,15 @@ export const methods = {
   wireguardEndpoints,
   tunnel: { name: "node.tunnel", request: emptySchema, response: emptySchema },
   packet: { name: "node.packet", request: packetTraceRequestSchema, response: packetStepsSchema },
-  volumes: { name: "node.volumes", request: emptySchema, response: jsonResponseSchema },
+  volumes: {
+    name: "node.volumes",
+    request: emptySchema,
+    response: v.object({
+      ...jsonResponseSchema.entries,
+      /** The machines that this node's member list has dropped, which may return with volumes. */
+      dropped: v.exactOptional(v.array(v.object({ node: idSchema, nodeName: textSchema }))),
+    }),
+  },
   usesCsiVolume: {
     name: "node.uses-csi-volume",
     request: v.object({ namespace: textSchema, key: textSchema }),

@@ -22,7 +22,7 @@ import { runOneOff } from "../one-off/runner.ts";
 import { oneOffOf } from "../one-off/spec.ts";
 import { errorCode } from "../../../model/error-message.ts";
 import { ownVolumeNotes } from "../../../applying/volumes/messages.ts";
-import { dataOf, refuseUnfinishedDeletions } from "../../../applying/volumes/unfinished.ts";
+import { refuseUnfinishedData } from "../../../applying/volumes/unfinished.ts";
 import { sleepNotes } from "../../../applying/deployments/notes/sleep.ts";
 
 export function registerRun(program: Program, context: CliContext): void {
@@ -65,7 +65,7 @@ export function registerRun(program: Program, context: CliContext): void {
         if (options.manifest === true) await show(context, flags, shortManifest(run.spec), manifestText);
         else {
           const client = connect(flags, context);
-          await refuseUnfinishedDeletions(client, dataOf(run.spec));
+          await refuseUnfinishedData(client, [run.spec]);
           for (const text of await ownVolumeNotes(client, run.spec)) await note(text);
           context.exitCode = await runOneOff(client, context, { ...run, timeoutMs });
         }
@@ -91,7 +91,7 @@ export function registerRun(program: Program, context: CliContext): void {
     const { spec: withPort } = await withImagePort(client, written);
     const withVolumes = imageVolumeResolver(client, { formatTmpfs: (target) => `--tmpfs ${target}` });
     const spec = await withVolumes(withPort, undefined);
-    await refuseUnfinishedDeletions(client, dataOf(spec));
+    await refuseUnfinishedData(client, [spec]);
     for (const text of await ownVolumeNotes(client, spec)) await note(text);
     const heldByEditors = await editorNotes(client, [spec], []);
     const response = await client.declare(spec, { createOnly: true });

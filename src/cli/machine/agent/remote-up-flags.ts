@@ -17,7 +17,7 @@ export interface UpFlags {
 
 const reservedFlags = [
   ...["--invite", "--invite-file", "--detach", "--show-config", "--restore", "--passphrase-file"],
-  ...["--host", "--context", "--json", "--version"],
+  ...["--partial", "--host", "--context", "--json", "--version"],
 ];
 const pathFlags = ["--data-dir", "--socket", "--config", "--cni-network"];
 export const singleMachineFlags = ["--name", "--advertise"];

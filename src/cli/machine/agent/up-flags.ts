@@ -15,6 +15,7 @@ export function declareUp(program: Program) {
       `read settings from a YAML file (default: $MUSTER_CONFIG, or ${defaultConfigPath} if it exists)`,
     )
     .option("--restore <file>", "restore a fleet and all its deployments from a backup")
+    .option("--partial", "with --restore: accept a backup that lacks a part of the fleet")
     .option("--passphrase-file <path>", "file whose first line is the passphrase of an encrypted backup")
     .option("--show-config", "print every setting and its origin without starting the agent")
     .option("--detach", "run in the background, and return when the agent is ready");

@@ -47,6 +47,7 @@ interface UpFlags extends AgentFlags {
   readonly config?: string;
   readonly restore?: string;
   readonly passphraseFile?: string;
+  readonly partial?: true;
 }
 
 export function registerUp(program: Program, context: CliContext): void {
@@ -98,21 +99,28 @@ async function start(
 
 /** Returns the backup to restore, if any. The backup is validated before anything on this machine changes. */
 async function restoredFleet(
-  { restore, passphraseFile }: UpFlags,
+  { restore, passphraseFile, partial }: UpFlags,
   { origins }: Settings,
   dataDirectory: string,
   context: CliContext,
 ): Promise<RestoredFleet | undefined> {
   if (restore === undefined) {
-    if (passphraseFile === undefined) return undefined;
-    throw usageFailure("--passphrase-file requires a backup to restore", "specify the backup with --restore");
+    if ((passphraseFile ?? partial) === undefined) return undefined;
+    throw usageFailure(
+      `${partial ? "--partial" : "--passphrase-file"} requires a backup to restore`,
+      "specify the backup with --restore",
+    );
   }
   if ((["join", "invite", "inviteFile"] as const).some((name) => origins.get(name) === "flag"))
     throw usageFailure(
       "--restore cannot be used with --join, --invite or --invite-file: a machine either restores a fleet or joins one",
       "restore on the first machine, then join the others to it",
     );
-  return restorable(restore, passphraseFile, dataDirectory, context.console.interrupted);
+  return restorable(
+    { file: restore, passphraseFile, isPartial: partial === true },
+    dataDirectory,
+    context.console.interrupted,
+  );
 }
 
 /** Returns the error for a socket that is in use, identifying the agent on it if possible. */

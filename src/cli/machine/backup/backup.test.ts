@@ -9,7 +9,7 @@ import { createFleet } from "../../../node/identity/bootstrap-fleet.ts";
 import { saveIdentity, type Identity } from "../../../node/identity/identity.ts";
 import { readBackup } from "../../../backup/backup-file.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
-import { unknownDataNode } from "../../../backup/saved-data.ts";
+import { unknownDataNode } from "../../../model/storage/unknown-data-node.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { ClaimDeletion } from "../../../kubernetes/claims/deletion.ts";
 import { claim } from "../../../kubernetes/translate/testing/objects.ts";

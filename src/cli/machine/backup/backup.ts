@@ -74,7 +74,7 @@ export function registerBackup(program: Program, context: CliContext): void {
     .option("--force", "overwrite the file if it exists")
     .option(
       "--partial",
-      "continue if a leader or most of the fleet does not respond: use a member's last known copy, or omit the deployment",
+      "continue if a leader, or half of the fleet or more, does not respond: use a member's last known copy, or omit the deployment",
     )
     .addHelpText(
       "after",

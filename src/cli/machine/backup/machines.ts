@@ -28,9 +28,7 @@ export async function listMachines(client: MusterClient, isPartial: boolean): Pr
   const names =
     lost === 0 && silent.length > 0 ? shortList(silent.toSorted(), 5) : "half of the fleet or more";
   const unreached = coverage < 1 ? formatUnreached(coverage) : names;
-  // Neither half of a fleet can create a store, and the last machine of two must be able to write a backup.
-  const isHalf = coverage === 1 && 2 * (silent.length + lost) === present.length + lost;
-  if (!isPartial && !isHalf)
+  if (!isPartial)
     throw new ProblemError({
       code: "unreachable",
       message: `no backup was written: ${unreached} did not respond, so the backup could omit deployments and stores`,

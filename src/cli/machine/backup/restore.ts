@@ -11,8 +11,11 @@ import { selfCommand } from "../self-command.ts";
  * backup cannot be restored on this machine.
  */
 export async function restorable(
-  file: string,
-  passphraseFile: string | undefined,
+  {
+    file,
+    passphraseFile,
+    isPartial,
+  }: { readonly file: string; readonly passphraseFile: string | undefined; readonly isPartial: boolean },
   dataDirectory: string,
   interrupted: AbortSignal,
 ): Promise<RestoredFleet> {
@@ -24,7 +27,7 @@ export async function restorable(
     });
   const secret =
     passphraseFile === undefined ? {} : { passphrase: await readPassphrase(passphraseFile, interrupted) };
-  const fleet = new RestoredFleet(selfCommand(), { file: resolve(file), ...secret });
+  const fleet = new RestoredFleet(selfCommand(), { file: resolve(file), isPartial, ...secret });
   await fleet.check();
   return fleet;
 }

@@ -9,6 +9,8 @@ import {
   targetOf,
   type NamespaceState,
 } from "../../../addons/backup/namespace-state.ts";
+import { partsOf } from "../../../addons/backup/continuity.ts";
+import { narrowUnfinishedRestore } from "../../../applying/volumes/unfinished.ts";
 import { backupsFor, chooseLatest, isBackupOf, ownFirst } from "../../../addons/backup/restore-plan.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import { omissionProblemsOf, type Selection } from "../../../client/queries/backup-coverage.ts";
@@ -104,6 +106,13 @@ export async function restoreNamespace(
   for (const data of expendable)
     if (!placesOf(state, data).some(({ view }) => blocked.includes(view)))
       await attempt(data, async () => emptied.push(await startEmpty(run, data)));
+  // A stopped deployment records no node for a restored shared volume.
+  const awaited = catalog.backups
+    .flatMap(partsOf)
+    .filter(
+      (data) => conditionOf(now, data) !== "present" && !run.restoredSharedVolumes.has(data.volume ?? ""),
+    );
+  await narrowUnfinishedRestore(client, namespace, awaited);
   const errors = [...omissionFailures(run, state.views), ...failures.values()];
   const isUnchanged = restored.length + emptied.length + errors.length === 0;
   const summary = `${undeployed.length + doubts.size === 0 ? "no data is missing; " : ""}nothing was changed`;
@@ -140,6 +149,7 @@ async function prepare(invocation: Invocation, namespace: string, consent: Conse
   const effect = `, which also starts this data empty if it has no backup: ${joined(uncovered.map(formatData))}`;
   refuseLost(state, declared, consent, uncovered.length === 0 ? "" : effect);
   const catalog = await readCatalog(client, context, addOns);
+  if (catalog.backups.length === 0) await narrowUnfinishedRestore(client, namespace, []);
   if (catalog.backups.length === 0) throw noBackup(namespace, `of ${namespace}/*`);
   return { invocation, consent, addOns, selections, catalog, state, restoredSharedVolumes: new Set() };
 }

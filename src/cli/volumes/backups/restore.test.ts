@@ -5,7 +5,9 @@ import { waitFor } from "../../../../test/wait-for.ts";
 import { readLineage } from "../../../addons/backup/lineage.ts";
 import * as container from "../../../addons/backup/restic/container.ts";
 import { DamagedBackup, Repository, type Backup } from "../../../addons/backup/restic/repository.ts";
-import { unknownDataNode } from "../../../backup/saved-data.ts";
+import { unknownDataNode } from "../../../model/storage/unknown-data-node.ts";
+import { withRestoreMarkers } from "../../../backup/restore-markers.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import type { DataRef } from "../../../model/storage/snapshot.ts";
 
@@ -299,4 +301,31 @@ test("a backup that omits a host path restores only named volumes, until except 
   await run("volume restore --all --backup latest --forget-lost");
   expect(await contents()).toEqual(ids);
   await run("volume restore db --backup latest");
+});
+
+test("a restored fleet starts no deployment that its file lacks on empty volumes", async () => {
+  const { run, apply, backUp, contentOf, declareLost } = await setUp("newer", []);
+  await declareLost(service("db"));
+  await backUp({ name: "db" });
+  const ids = [await backUp({ name: "wiki" }), await backUp({ volume: "uploads" })];
+  const deployments = (await client.deployments("newer"))
+    .filter(isKnown)
+    .map(({ epoch, spec }) => ({ epoch, spec }));
+  for (const { epoch: _epoch, ...marker } of withRestoreMarkers({ deployments }))
+    await client.documents.put(marker);
+  const [wiki, web] = [service("wiki"), service("web", shared("uploads"))];
+  const refuses = async (text: string) =>
+    expect(await run("apply -f -", 1, text)).toContain("would start empty");
+  for (const text of [wiki, web, service("other")]) await refuses(text);
+  await run("apply -f -", 0, service("db", "'data:/data'", "labels: {build: new}"));
+  await run("volume restore --all --backup latest --forget-lost");
+  await apply(service("other"));
+  for (const text of [wiki, web, service("db", `'data:/data', ${shared("uploads")}`)]) await refuses(text);
+  expect(await run("run --name wiki -v data:/data web", 1)).toContain("would start empty");
+  await apply(...[wiki, web].map((text) => text.replace(/}$/, "replicas: 0}")));
+  await refuses(wiki.replace(/}$/, "replicas: 1}"));
+  await run("volume restore --all --backup latest");
+  await apply(...[wiki, web].map((text) => text.replace(/}$/, "replicas: 1}")));
+  expect([await contentOf("wiki"), await contentOf(undefined, "uploads")]).toEqual(ids);
+  expect(await run("document ls")).not.toContain("unfinished");
 });

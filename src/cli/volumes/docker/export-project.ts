@@ -102,16 +102,21 @@ export async function exportProject(
   );
   // Docker creates an anonymous volume only with its container, and then fills it from the image.
   if (stored.anonymous.length > 0)
-    failures.push(new CommandFailure({
-      code: "failed",
-      message: `the export lacks ${joined(stored.anonymous)}, which the Compose file does not name`,
-      next: `run muster volume export ${stored.anonymous[0]} FOLDER for each, and mount the folder in the service`,
-    }));
+    failures.push(
+      new CommandFailure({
+        code: "failed",
+        message: `the export lacks ${joined(stored.anonymous)}, which the Compose file does not name`,
+        next: `run muster volume export ${stored.anonymous[0]} FOLDER for each, and mount the folder in the service`,
+      }),
+    );
   if (failures.length > 0) throw new SeveralFailures(failures);
 }
 
 /** Returns the host paths and CSI volumes that Docker on this computer cannot mount. */
-async function placesElsewhere({ client, context }: Invocation, project: Project): Promise<readonly OmittedPlace[]> {
+async function placesElsewhere(
+  { client, context }: Invocation,
+  project: Project,
+): Promise<readonly OmittedPlace[]> {
   const local = context.remote === undefined ? (await client.status()).id : undefined;
   const views = await declaredIn(client, project.namespace);
   return views

@@ -27,6 +27,7 @@ import { withDownload } from "../backups/download.ts";
 import { checkEditors } from "../backups/editors.ts";
 import { findAddOns, readCatalog, type FoundCatalog } from "../backups/list.ts";
 import { newIdentity } from "../backups/restore.ts";
+import { refuseOmissions } from "../omitted-data.ts";
 import { printNotes, resultOf, type Invocation } from "../snapshots/progress.ts";
 import { awaitUsers, restoreData } from "../snapshots/run-restore.ts";
 import {
@@ -193,8 +194,9 @@ async function prepare(
     catalog !== undefined || declaresData(from) || from.silent.length === 0
       ? []
       : [
-          `no response from ${joined(from.silent)}, which has none of the volumes that were cloned or imported into ${source}`,
+          `no response from ${joined(from.silent)}, which may have volumes of ${source} that no clone or import has created`,
         ];
+  refuseOmissions(unchecked, options.isPartial);
   return {
     invocation,
     from,

@@ -16,6 +16,7 @@ import type { Key } from "../../../applying/declared.ts";
 import { formatSubject } from "../../../format/volume-names.ts";
 import { formatSize } from "../../images/image-format.ts";
 import type { NodeId } from "../../../model/ids.ts";
+import { silentMachinesOf } from "./silent-machines.ts";
 import { volumeListName } from "./volume-list.ts";
 
 export interface Item {
@@ -75,7 +76,8 @@ const operations: Lister = async ({ snapshots }, namespace) => ({
 });
 
 const volumes: Lister = async (client, namespace) => {
-  const { nodes, csi = [], unreachable } = await client.allVolumes({});
+  const listing = await client.allVolumes({});
+  const { nodes, csi = [] } = listing;
   const itemOf = (
     kind: string,
     row: Pick<VolumeView, "name" | "volume" | "bytes">,
@@ -106,7 +108,7 @@ const volumes: Lister = async (client, namespace) => {
     .map((row) => itemOf("CSI volume", { ...row, volume: `${row.volume}@${row.driver}` }, {}));
   return {
     items: [...local, ...external],
-    unreachable,
+    unreachable: silentMachinesOf(listing),
     responded: nodes.map(({ node }) => node),
   };
 };

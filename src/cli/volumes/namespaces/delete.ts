@@ -77,41 +77,30 @@ export async function deleteNamespace(
     ...(await readVolumeList(client, namespace)),
     ...deployments.filter(isKnown).flatMap(({ spec }) => dataOf(spec)),
   ]);
-  const silent = hasWork
-    ? await removeMarked(invocation, namespace, data, () =>
-        removeAll(invocation, namespace, unreachable.length === 0, onRemoved),
-      )
-    : [];
-  const unchecked =
-    silent.length === 0
-      ? []
-      : [
-          `no response from ${joined(silent)}, which may still have old volumes or snapshots of ${namespace}; to remove them, run the command again ${whenBack}`,
-        ];
-  if (silent.length === 0) await client.documents.delete({ namespace, name: unfinishedDeletionName });
-  await printNotes(context, flags, unchecked);
+  if (hasWork) {
+    await removeMarked(invocation, namespace, data, () =>
+      removeAll(invocation, namespace, unreachable.length === 0, onRemoved),
+    );
+  }
+  await client.documents.delete({ namespace, name: unfinishedDeletionName });
   const deleted = removed.map(({ kind, name, node }) => ({ kind, name, node }));
-  const notes = [...kept, ...warnings, ...unchecked];
+  const notes = [...kept, ...warnings];
   const outcome = removed.length === 0 ? "has nothing to delete" : "is deleted";
   await show(
     context,
     flags,
-    { namespace, deleted, unreachable: silent, notes },
-    () =>
-      `the namespace ${namespace} ${outcome}${silent.length === 0 ? "" : " on the machines that respond"}\n`,
+    { namespace, deleted, unreachable: [], notes },
+    () => `the namespace ${namespace} ${outcome}\n`,
   );
 }
 
-/**
- * Runs `remove`, which returns its errors, while a document marks the namespace. Returns the machines that did not
- * respond. Throws if anything is known to be left.
- */
+/** Runs `remove`, which returns its errors, while a document marks the namespace. Throws if anything may be left. */
 async function removeMarked(
   { client }: Invocation,
   namespace: string,
   data: DataNames,
   remove: () => Promise<readonly unknown[]>,
-): Promise<readonly string[]> {
+): Promise<void> {
   const mark = (deletion: UnfinishedDeletion): Promise<unknown> =>
     client.documents.put({ namespace, name: unfinishedDeletionName, content: JSON.stringify(deletion) });
   await mark({ data });
@@ -119,15 +108,15 @@ async function removeMarked(
   const { items, unreachable, responded } = await listContents(client, namespace);
   const cleared = responded.map(shortId);
   const refs = data.map((one) => ({ namespace, ...one }));
-  // Only the directory knows a machine that has been dead for over an hour.
   const remains =
     items.length > 0 ? undefined : await findElsewhere(client, refs, cleared).catch(ignoreRefusal);
   const left = remains?.map((one) => `the data of ${one}`) ?? items.map((item) => `the ${formatItem(item)}`);
-  if (left.length + unreachable.length === 0) return [];
+  if (left.length + unreachable.length === 0) return;
   if (remains !== undefined) await mark({ data, cleared });
-  if (remains?.length === 0) return unreachable;
   const facts = [
-    ...(unreachable.length === 0 ? [] : [`no response from ${joined(unreachable)}`]),
+    ...(unreachable.length === 0
+      ? []
+      : [`no response from ${joined(unreachable)}, which may have old volumes or snapshots`]),
     ...(left.length === 0 ? [] : [`it still has ${joined(left)}`]),
   ];
   throw new SeveralFailures([

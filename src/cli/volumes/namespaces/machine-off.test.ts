@@ -34,13 +34,15 @@ beforeAll(async () => {
 });
 
 test.each(["pr-new", "pr-near"])(
-  "CI replaces %s twice, and each deletion names the machine",
+  "CI replaces %s twice, and each deletion fails and names the machine",
   async (name) => {
     for (const _push of [1, 2]) {
-      const output = await ci.run(deletion(name));
+      const output = await ci.exitsWith(1, deletion(name));
       expect(output).toContain("no response from n3");
       expect(output).not.toContain(`${name} is deleted\n`);
-      await ci.run(`volume clone --all seed-near ${name}`);
+      expect(await root.run(`document ls -n ${name}`)).toContain("muster-unfinished-deletion");
+      expect(await ci.exitsWith(1, `volume clone --all seed-near ${name}`)).toContain("no response from n3");
+      await ci.run(`volume clone --all seed-near ${name} --partial`);
       await ci.apply(name, [service("db"), service("added")]);
     }
   },
@@ -54,7 +56,7 @@ test("a seed with a volume on the machine is not cloned in part", async () => {
 
 test("the data on the machine fails each deletion, and does not become the data of a new preview", async () => {
   for (const _run of [1, 2]) expect(await ci.exitsWith(1, deletion("pr-far"))).toContain("pr-far/db on n3");
-  await ci.run(deletion("pr-hidden"));
+  await ci.exitsWith(1, deletion("pr-hidden"));
   const expectRefusals = async (): Promise<void> => {
     for (const name of ["pr-far", "pr-hidden"])
       for (const words of [

@@ -30,6 +30,7 @@ import { findElsewhere } from "../../../applying/volumes/unfinished.ts";
 import { shortId } from "../../../model/ids.ts";
 import { ignoreRefusal } from "../../../model/problems/problem.ts";
 import { refuseOmissions } from "../omitted-data.ts";
+import { silentMachinesOf } from "./silent-machines.ts";
 import { readVolumeList } from "./volume-list.ts";
 
 /** The volumes of one snapshot or backup. */
@@ -69,7 +70,7 @@ export async function readNamespace(client: MusterClient, name: string): Promise
   const undeclared = (await readVolumeList(client, name)).filter(
     (one) => !views.some((view) => view.name === one.name) && !uses.some((use) => use.volume === one.volume),
   );
-  return { ...state, name, views, addOns, rows, undeclared, silent: listing.unreachable };
+  return { ...state, name, views, addOns, rows, undeclared, silent: silentMachinesOf(listing) };
 }
 
 /** A namespace that declares no volumes, such as a seed for previews, is cloned with all the data that it has. */

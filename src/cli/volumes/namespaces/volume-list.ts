@@ -2,13 +2,7 @@
  * The document that lists the undeclared data that clones and imports have created in a namespace. The directory finds
  * data only by name, so nothing else shows that a machine that is off has some.
  */
-import * as v from "valibot";
-import {
-  dataNamesSchema,
-  namesOf,
-  readMarker,
-  type DataNames,
-} from "../../../applying/volumes/unfinished.ts";
+import { parseDataNames, namesOf, readMarker, type DataNames } from "../../../applying/volumes/unfinished.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { DataRef } from "../../../model/storage/snapshot.ts";
 import { retryOnConflict } from "../../../client/documents-client.ts";
@@ -16,10 +10,7 @@ import { retryOnConflict } from "../../../client/documents-client.ts";
 export const volumeListName = "muster-volume-list";
 const attemptsMax = 5;
 
-function parse(content: string | undefined): DataNames {
-  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), dataNamesSchema), content);
-  return parsed.success ? parsed.output : [];
-}
+const parse = (content: string | undefined): DataNames => parseDataNames(content) ?? [];
 
 export async function readVolumeList(client: MusterClient, namespace: string): Promise<readonly DataRef[]> {
   return parse(await readMarker(client, namespace, volumeListName)).map((one) => ({ namespace, ...one }));

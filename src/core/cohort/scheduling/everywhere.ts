@@ -10,6 +10,7 @@ import { isEverywhere, misfit } from "../../../model/scheduling/constraints.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
 import { keepsOwnData } from "../../../model/deployment/template.ts";
+import { unknownDataNode } from "../../../model/storage/unknown-data-node.ts";
 import type { LeaderChange } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import type { Candidate } from "../messages.ts";
@@ -86,7 +87,8 @@ export function slotsEverywhere(
 }
 
 /**
- * Returns the slot whose data is on the node, or else the lowest slot without data or a replica elsewhere.
+ * Returns the slot whose data is on the node, or else a slot that waits for its backup after a fleet restore, or
+ * else the lowest slot without data or a replica elsewhere.
  * A lost node keeps its slot, because its replica may still run when the node returns.
  */
 function slotFor(
@@ -94,7 +96,8 @@ function slotFor(
   node: NodeId | undefined,
   used: ReadonlySet<number>,
 ): number {
-  for (const [slot, dataNode] of dataNodes) if (dataNode === node && !used.has(slot)) return slot;
+  for (const wanted of [node, unknownDataNode])
+    for (const [slot, dataNode] of dataNodes) if (dataNode === wanted && !used.has(slot)) return slot;
   const elsewhere = new Set(
     promises
       .values()

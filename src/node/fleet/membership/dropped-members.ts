@@ -2,6 +2,7 @@
  * Tracking of machines that have been dead for so long that the membership protocol has dropped them. Such a
  * machine may still be running behind a network partition.
  */
+import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Membership } from "./membership.ts";
 
@@ -23,10 +24,11 @@ export class DroppedMembers {
   }
 
   names(): readonly string[] {
+    return this.members().map(({ name }) => name);
+  }
+
+  members(): readonly MemberRecord[] {
     const listed = new Set(this.#membership.allKnownMembers().map(({ id }) => id));
-    return this.#membership
-      .knownNodes()
-      .filter(({ id }) => !listed.has(id) && !this.#leavers.has(id))
-      .map(({ name }) => name);
+    return this.#membership.knownNodes().filter(({ id }) => !listed.has(id) && !this.#leavers.has(id));
   }
 }

@@ -34,12 +34,14 @@ import type { WriteOptions, WaitingClient } from "../../../api/writes.ts";
 import { holderNameOf } from "../../../model/storage/guest-volume.ts";
 import { checkClient, failedChange } from "../../peers/deadlines.ts";
 import type { DataRef } from "../../../model/storage/snapshot.ts";
+import { DroppedMembers, type DroppedMembersSource } from "../../fleet/membership/dropped-members.ts";
 import { sharedNodes, type FindDataPorts } from "../../snapshots/find-data.ts";
 
 export interface NodeVolumesPorts
   extends NodeCopiesPorts, ListingPorts, Pick<FindDataPorts, "volumeLocations"> {
   readonly dataPlaces: NodeCopiesPorts["dataPlaces"] & FindDataPorts["dataPlaces"];
   readonly deployments: ListingPorts["deployments"] & HeldRemovalPorts["deployments"];
+  readonly membership: DroppedMembersSource;
   readonly volumes: VolumeStore;
   readonly copier: Pick<VolumeCopier, "oldCopies" | "sizeOfOld" | "removeOld">;
   readonly promiseTable: { entries(): Iterable<Pick<PromiseEntryView, "terms" | "containers">> };
@@ -62,7 +64,11 @@ export class NodeVolumes implements VolumesApi {
     this.#heldRemoval = new HeldRemoval(ports, this);
     ports.discovery.serve(methods.volumes);
     ports.discovery.serve(methods.oldCopies);
-    ports.peers.handle(methods.volumes, async () => ({ json: jsonOf(volumeViewsSchema, await this.list()) }));
+    const dropped = new DroppedMembers(ports.membership);
+    ports.peers.handle(methods.volumes, async () => ({
+      json: jsonOf(volumeViewsSchema, await this.list()),
+      dropped: dropped.members().map(({ id, name }) => ({ node: id, nodeName: name })),
+    }));
     ports.peers.handle(methods.oldCopies, async () => ({ copies: await this.#oldCopies() }));
     ports.peers.handle(methods.removeVolume, async (_from, { volume, identity, ...key }, deadline) => {
       try {
@@ -106,7 +112,8 @@ export class NodeVolumes implements VolumesApi {
       gather(this.#ports, selection, {
         ...call,
         method: methods.volumes,
-        row: ({ id, name }, { json }) => ({
+        row: ({ id, name }, { json, dropped = [] }) => ({
+          dropped,
           node: id,
           nodeName: name,
           volumes: jsonAs(volumeViewsSchema, json),
@@ -119,12 +126,20 @@ export class NodeVolumes implements VolumesApi {
       }),
     ]);
     const [oldByNode, unreachable] = [new Map(old.rows), [...page.unreachable]];
-    const nodes = rows.flatMap((row) => {
+    const nodes = rows.flatMap(({ dropped: _dropped, ...row }) => {
       const oldCopies = oldByNode.get(row.node);
       if (oldCopies === undefined) unreachable.push(row.nodeName);
       return oldCopies === undefined ? [] : { ...row, ...(oldCopies.length > 0 && { oldCopies }) };
     });
-    return { nodes: nodes.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), ...page, unreachable };
+    // A machine that has joined since knows nothing of a lost one, so all nodes report them.
+    const lost = new Map(rows.flatMap(({ dropped }) => dropped).map((one) => [one.node, one]));
+    for (const { node } of rows) lost.delete(node);
+    return {
+      nodes: nodes.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)),
+      ...page,
+      unreachable,
+      ...(lost.size > 0 && { lost: [...lost.values()] }),
+    };
   }
 
   async locate({ namespace, name, volume = "" }: DataRef): Promise<VolumeNodes> {

@@ -120,7 +120,7 @@ const saveStart = String.raw`
     echo 'set -- "$1"'
     readlink -z "/proc/$pid/cwd" | each cd
     grep -az '^[A-Za-z_][A-Za-z0-9_]*=' "/proc/$pid/environ" | each export
-    sed -zE '1d; /^--(restore|passphrase-file)$/{N;d}; /^--(restore|passphrase-file)=/d' "/proc/$pid/cmdline" | each 'set -- "$@"'
+    sed -zE '1d; /^--partial$/d; /^--(restore|passphrase-file)$/{N;d}; /^--(restore|passphrase-file)=/d' "/proc/$pid/cmdline" | each 'set -- "$@"'
     echo 'exec "$@" --detach'
   } >"$state/part.sh" && mv "$state/part.sh" "$state/start.sh" || exit 1`;
 
