@@ -126,10 +126,11 @@ test("a checkout is read in place with the given variables, and notes are return
   const options = { folder, env: { IMAGE: "web" }, signal };
   const declared = await readDeclarations([...defaultComposeFiles(options), "more"], options);
   const { writes } = await apply(client, declared);
+  const tied = { kind: "tied-down", reason: expect.stringContaining(join(folder, "logs")) };
   expect(writes.map(({ key, notes }) => [deploymentName(key), notes])).toEqual([
     ["default/c", []],
-    ["checkout/a", [{ kind: "gathered", names: ["a", "b"], volumes: ["files"], replicas: 2 }]],
-    ["checkout/b", []],
+    ["checkout/a", [tied, { kind: "gathered", names: ["a", "b"], volumes: ["files"], replicas: 2 }]],
+    ["checkout/b", [tied]],
   ]);
   expect(existsSync(join(folder, "logs"))).toBe(true);
   await expect(readDeclarations(["compose.yml"], options)).rejects.toMatchObject({

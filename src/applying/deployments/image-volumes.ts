@@ -23,6 +23,7 @@ import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { Resolved } from "../declared.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import type { MovedTags } from "./moved-tags.ts";
+import { copiesConflict } from "../../model/storage/copies-conflicts.ts";
 
 const readTimeoutMs = 4_000;
 
@@ -90,6 +91,12 @@ export function imageVolumeResolver(
       ? withImageVolumes(spec, deployed, await pathsOf(spec, [...pins, ...current]))
       : kept;
     refuse(result, ownVolumesOf(result), conflictOf(result), options);
+    const conflict = unbuilt.length === 0 ? copiesConflict(result) : undefined;
+    if (conflict !== undefined)
+      throw new ProblemError({
+        code: "invalid-spec",
+        message: `${deploymentName(spec)}: copies ${conflict}`,
+      });
     if (isNew && deployed?.template.copies !== undefined && spec.template.copies !== undefined) {
       const outside = volumesOutsideCopies(result, deployed, await pathsOf(deployed, current));
       refuse(result, outside, outsideCopies, options);
@@ -178,7 +185,7 @@ function withMounts(
   return { ...spec, template: canonicalTemplate({ ...spec.template, containers }) };
 }
 
-function ownVolumesOf({ template }: DeploymentSpec): readonly VolumeMount[] {
+export function ownVolumesOf({ template }: DeploymentSpec): readonly VolumeMount[] {
   return allVolumeMountsOf(template).filter(isOwnVolume);
 }
 
@@ -202,21 +209,27 @@ function refuse(
   if (mounts.length === 0 || conflict === undefined) return;
   const targets = mounts.map(({ target }) => target);
   const name = deploymentName(spec);
-  const mountAt = (target: string): string =>
-    spec.template.warm === true
-      ? `tmpfs:${target}`
-      : `{volume: ${ownVolumeMount(target, "cache").volume}, target: ${target}, cache: true}`;
-  const line =
-    formatTmpfs !== undefined
-      ? targets.map(formatTmpfs).join(" ")
-      : services.includes(name)
-        ? `tmpfs: [${targets.join(", ")}]`
-        : `mounts: [${targets.map(mountAt).join(", ")}]`;
+  const line = formatTmpfs
+    ? targets.map(formatTmpfs).join(" ")
+    : disposableLine(spec, targets, services.includes(name));
   throw new ProblemError({
     code: "invalid-spec",
     message: `${name}: its image declares VOLUME ${targets.join(" ")}, and ${conflict.reason}`,
     next: `if the files are disposable, add ${line}; to keep them, ${conflict.remedy}`,
   });
+}
+
+/** Returns the line of a Compose file or a manifest that declares the files at these paths disposable. */
+export function disposableLine(
+  { template }: DeploymentSpec,
+  targets: readonly string[],
+  isCompose: boolean,
+): string {
+  const mountAt = (target: string): string =>
+    template.warm === true
+      ? `tmpfs:${target}`
+      : `{volume: ${ownVolumeMount(target, "cache").volume}, target: ${target}, cache: true}`;
+  return isCompose ? `tmpfs: [${targets.join(", ")}]` : `mounts: [${targets.map(mountAt).join(", ")}]`;
 }
 
 function conflictOf(spec: DeploymentSpec): Conflict | undefined {

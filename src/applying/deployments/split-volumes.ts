@@ -2,7 +2,7 @@
 import type { MusterClient } from "../../client/muster-client.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { ignoreNotFound, ProblemError } from "../../model/problems/problem.ts";
-import { splitProblem, splitVolumesOf } from "../../model/storage/split-volumes.ts";
+import { splitProblem } from "../../model/storage/split-volumes.ts";
 import type { DeploymentView } from "../../model/views.ts";
 
 export async function refuseSplitVolumes(
@@ -10,7 +10,7 @@ export async function refuseSplitVolumes(
   specs: readonly DeploymentSpec[],
   views: ReadonlyMap<string, DeploymentView>,
 ): Promise<void> {
-  for (const spec of specs.filter((one) => splitVolumesOf(one).length > 0)) {
+  for (const spec of specs.filter((one) => splitProblem(one, undefined) !== undefined)) {
     // `views` also lacks a deployment that could not be read, which must not count as new.
     const view = views.get(deploymentName(spec)) ?? (await client.inspect(spec).catch(ignoreNotFound));
     const problem = splitProblem(spec, view);

@@ -26,7 +26,7 @@ import { warmConflict } from "../validation/warm-conflicts.ts";
 import { sleepConflicts, type SleepConflictFields } from "../../model/deployment/sleep-conflicts.ts";
 import { runtimeConflicts } from "../validation/runtime-conflicts.ts";
 import {
-  copiesConflict,
+  declaredCopiesConflict,
   storageWithoutCopies,
   syncEveryWithoutCopies,
   verifyEveryWithoutCopies,
@@ -241,7 +241,7 @@ function copiesCheck(written: unknown, wording: CopiesWording | undefined) {
       if (spec.verifyEveryMs !== undefined) refuse("verifyEvery", verifyEveryWithoutCopies(wording));
       if (spec.template.writeThrough === true) refuse("writeThrough", writeThroughWithoutCopies(wording));
     }
-    const conflict = copiesConflict(
+    const conflict = declaredCopiesConflict(
       hasFields(written, "guarantee") ? { guarantee: "available", ...spec } : spec,
       wording,
     );

@@ -11,6 +11,7 @@ import { heldVolumeOf } from "../storage/volume-holder.ts";
 import { distinct, machinesForQuorum } from "./machines.ts";
 import type { Edit, FleetFacts, Risk } from "./risk.ts";
 import type { DeploymentSpec } from "../deployment/spec.ts";
+import { tyingBindsOf } from "../storage/replica-data.ts";
 
 export function editOf(field: Edit["field"], spec: DeploymentSpec): Edit {
   return {
@@ -26,6 +27,7 @@ export function copiesEdits(
   users: readonly DeploymentSpec[],
   fleet: FleetFacts,
 ): Pick<Risk, "edits" | "needs"> {
+  if (users.some((spec) => spec.job === undefined && tyingBindsOf(spec).length > 0)) return { edits: [] };
   const own = users.length === 1 ? users.flatMap(ownCopiesEdit) : [];
   const edits = own.length > 0 ? own : sharedCopiesEdits(users);
   if (edits.length === 0) return { edits };

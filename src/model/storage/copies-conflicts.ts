@@ -56,7 +56,18 @@ export function storageWithoutCopies({ key }: CopiesWording = manifestWording): 
  * Returns the reason why the spec cannot have `copies`, as the rest of a sentence about that field. An absent
  * `guarantee` is no conflict, because `copies` implies one.
  */
-export function copiesConflict(
+export function copiesConflict(spec: CopiesFields): string | undefined {
+  const lacksVolume = spec.template.copies !== undefined && dataVolumesOf(spec.template).length === 0;
+  return (
+    declaredCopiesConflict(spec) ??
+    (lacksVolume
+      ? "requires a volume with data: caches, bind mounts and network volumes are not replicated; mount a volume, such as data:/var/lib/data"
+      : undefined)
+  );
+}
+
+/** Like `copiesConflict`, for a file, whose image may yet add the volume. */
+export function declaredCopiesConflict(
   spec: CopiesFields,
   wording: CopiesWording = manifestWording,
 ): string | undefined {
@@ -87,8 +98,6 @@ export function copiesConflict(
       "a replicated volume belongs to one deployment",
       wording.shared,
     );
-  if (dataVolumesOf(template).length === 0)
-    return "requires a volume with data: caches, bind mounts and network volumes are not replicated; mount a volume, such as data:/var/lib/data";
   const common = volumeOfAllReplicas(template);
   if (common === undefined || Math.max(spec.replicas, spec.scale?.max ?? 0) <= 1) return undefined;
   return conflict(

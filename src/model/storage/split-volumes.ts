@@ -6,6 +6,7 @@ import { deploymentName, type DeploymentSpec } from "../deployment/spec.ts";
 import { localVolumeMountsOf } from "../deployment/template.ts";
 import { replicasAtOnce } from "../jobs/job.ts";
 import type { Problem } from "../problems/problem.ts";
+import { dataBindsOf, failsOverWithData } from "./replica-data.ts";
 
 /** A cohort's state or a deployment's view. */
 interface Deployed {
@@ -13,8 +14,18 @@ interface Deployed {
   readonly homes?: { readonly size: number } | readonly unknown[];
 }
 
-/** Refuses a spec that puts more replicas on a writable plain volume than `before` has or had on it. */
+/**
+ * Refuses a spec that puts more replicas on a writable plain volume than `before` has or had on it, or whose failover
+ * would newly split a host folder.
+ */
 export function splitProblem(spec: DeploymentSpec, before: Deployed | undefined): Problem | undefined {
+  const [path] = bindsLeftBehind(spec).filter((one) => !bindsLeftBehind(before?.spec).includes(one));
+  if (path !== undefined)
+    return {
+      code: "conflict",
+      message: `${deploymentName(spec)} cannot write to ${path} beside a replicated volume, because a failover would leave those files behind`,
+      next: "mount a volume instead of the host path, or make the mount read-only",
+    };
   const { homes = [] } = before ?? {};
   const allowedOn = (volume: string): number =>
     before !== undefined && plainVolumesOf(before.spec).includes(volume)
@@ -34,6 +45,13 @@ export function splitProblem(spec: DeploymentSpec, before: Deployed | undefined)
 export function splitVolumesOf(spec: DeploymentSpec): readonly string[] {
   const isExempt = spec.place?.everywhere === true || spec.template.copies !== undefined;
   return isExempt || mostReplicasOf(spec) <= 1 ? [] : plainVolumesOf(spec);
+}
+
+/** Returns the host paths with data of a service that follows replicated volumes. A job only leaves its output there. */
+function bindsLeftBehind(spec: DeploymentSpec | undefined): readonly string[] {
+  if (spec === undefined || (spec.job ?? spec.template.oneOff) !== undefined) return [];
+  const isSplit = failsOverWithData(spec.template) && spec.update?.order !== "start-first";
+  return isSplit ? dataBindsOf(spec.template).map(({ source }) => source) : [];
 }
 
 function plainVolumesOf({ template }: DeploymentSpec): readonly string[] {
