@@ -4,7 +4,7 @@
  */
 import { afterEach, describe, expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
-import { singleContainer } from "../../src/model/deployment/template.ts";
+import { containerResourcesDefault, singleContainer } from "../../src/model/deployment/template.ts";
 import { deploymentLabel, replicaLabel } from "../../src/model/container/labels.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { muster } from "./command-line.ts";
@@ -26,8 +26,8 @@ const manifest =
 
 /** Declares the spec as a program or 0.5.0 does, without a mount for the image's VOLUME. */
 const withoutMount: Deploy = async (release) => {
-  const container = singleContainer({ image: "redis", env: { RELEASE: `${release}` } }).containers[0];
-  const template = singleContainer({ ...container, resources: { ...container.resources, cpuMillis: 3_000 } });
+  const resources = { ...containerResourcesDefault, cpuMillis: 3_000 };
+  const template = singleContainer({ image: "redis", env: { RELEASE: `${release}` }, resources });
   const spec = { namespace: "default", name: "db", replicas: 1, template };
   const options = { requestId: `declare ${world.clock.now()}`, createOnly: false };
   expect(await world.settle(agent().deployments.declare(spec, options), 20_000)).toMatchObject({ ok: true });
@@ -209,9 +209,8 @@ test("a user can abandon a host folder on a running machine once the service is 
 test.each(["stop", "delete"])(
   "a replica that got its volume in a higher slot finds it after %s",
   async (verb) => {
-    const [stateless, stateful] = ["", ", mounts: [{volume: data, target: /data, perReplica: true}]"].map(
-      (mounts) => manifest(`image: web${mounts}`),
-    );
+    const stateless = manifest("image: web");
+    const stateful = manifest("image: web, mounts: [{volume: data, target: /data, perReplica: true}]");
     await deployed(stateless);
     await stateless(2);
     await running();
@@ -241,6 +240,9 @@ test("a replica that ran before protocol 7 is tied to its files once the last ma
     await withoutMount(1);
   });
   expect(await homes()).toBeUndefined();
+  expect((await muster("apply -f -", "{name: db, image: redis}")).errors).toContain(
+    "n3 runs an earlier release",
+  );
   await restartAs(7);
   expect(await homes()).toEqual([{ replica: 0, node: node.id, nodeName: node.name }]);
 });

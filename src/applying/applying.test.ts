@@ -126,7 +126,7 @@ test("a checkout is read in place with the given variables, and notes are return
   const options = { folder, env: { IMAGE: "web" }, signal };
   const declared = await readDeclarations([...defaultComposeFiles(options), "more"], options);
   const { writes } = await apply(client, declared);
-  const tied = { kind: "tied-down", reason: expect.stringContaining(join(folder, "logs")) };
+  const tied = { kind: "tied-down", reason: expect.stringContaining(join(folder, "logs")) } as const;
   expect(writes.map(({ key, notes }) => [deploymentName(key), notes])).toEqual([
     ["default/c", []],
     ["checkout/a", [tied, { kind: "gathered", names: ["a", "b"], volumes: ["files"], replicas: 2 }]],

@@ -24,6 +24,7 @@ import type { Resolved } from "../declared.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import type { MovedTags } from "./moved-tags.ts";
 import { copiesConflict } from "../../model/storage/copies-conflicts.ts";
+import { behindProblem, isBehind } from "../../model/fleet/protocol.ts";
 
 const readTimeoutMs = 4_000;
 
@@ -97,12 +98,25 @@ export function imageVolumeResolver(
         code: "invalid-spec",
         message: `${deploymentName(spec)}: copies ${conflict}`,
       });
+    if (deployed !== undefined && ownVolumesOf(result).length > ownVolumesOf(kept).length)
+      await refuseDuringUpgrade(client, spec);
     if (isNew && deployed?.template.copies !== undefined && spec.template.copies !== undefined) {
       const outside = volumesOutsideCopies(result, deployed, await pathsOf(deployed, current));
       refuse(result, outside, outsideCopies, options);
     }
     return result;
   };
+}
+
+/** Until all machines have protocol 7, a new version may start without the files of a `VOLUME` that had no mount. */
+async function refuseDuringUpgrade(client: MusterClient, spec: DeploymentSpec): Promise<void> {
+  const behind = (await client.nodes()).filter(
+    ({ status, protocol = 0 }) => status !== "left" && isBehind(protocol, 7),
+  );
+  if (behind.length === 0) return;
+  const problem = behindProblem(behind.map(({ name }) => name));
+  const message = `${deploymentName(spec)} needs a volume for the files in its image's VOLUME, and ${problem.message}`;
+  throw new ProblemError({ ...problem, message });
 }
 
 function getsVolumes({ job, holder, template }: DeploymentSpec): boolean {

@@ -33,7 +33,6 @@ test.each<[string, object]>([
   ["place.everywhere", { place: { everywhere: "true" } }],
   ["scale to zero", { scale: { min: "0" } }],
   ["the shared volume data", mount("shared")],
-  ["requires a volume with data", mount("cache")],
   ["several replicas", { replicas: "2" }],
   ["perReplica", { scale: { min: "1", max: "2", cpu: "50%" }, resources: { cpu: "1" } }],
   ["shim runtime does not support", { runtime: "io.containerd.kata.v2" }],
@@ -46,6 +45,12 @@ test.each<[string, object]>([
     template: { ...plain.template, copies: 2 },
   };
   expect(() => v.parse(specSchema, body)).toThrow(reason);
+});
+
+test("the API refuses copies without a volume, which a manifest may still get from its image", () => {
+  expect(() => v.parse(specSchema, parse({ ...mount("cache"), copies: "2" }))).toThrow(
+    "requires a volume with data",
+  );
 });
 
 test("values outside the limits are refused", () => {
