@@ -3,6 +3,7 @@
  * creates a container must not ignore them, so it uses them or refuses.
  */
 import type { Declared, Key } from "../../applying/declared.ts";
+import { withDeployedVolumes } from "../../applying/deployments/image-volumes.ts";
 import { tagsOfRestarts } from "../../applying/deployments/moved-tags.ts";
 import { asDeclared } from "../../applying/deployments/plan.ts";
 import { refuseUnbuilt } from "../../applying/deployments/unbuilt-images.ts";
@@ -54,7 +55,10 @@ export async function editedSource(
       message: `${deploymentName(view)} belongs to the Compose project in this folder, but is not in its files`,
       next: otherFiles,
     });
-  const mounts = changedPaths(view.spec, withEdits(view.spec, written, editedMounts));
+  const mounts = changedPaths(
+    view.spec,
+    withEdits(view.spec, written, (one, { mounts }) => ({ ...one, mounts })),
+  );
   if (mounts.length > 0) throw unapplied(view, mounts);
   await refuseUnbuilt(client, [written], project);
   await refuseMissingImages(client, view, written);
@@ -86,7 +90,7 @@ export function refuseEditedJob(
 ): Promise<void> {
   return refuseEdits(context, client, [view], (deployed, written) => ({
     ...editedProgram(deployed, written),
-    mounts: editedMounts(deployed, written).mounts,
+    mounts: written.mounts,
   }));
 }
 
@@ -102,16 +106,6 @@ const editedProgram: Edit = ({ image, pull, ports, probes, mounts }, written) =>
   probes,
   mounts,
 });
-
-/** Keeps the volumes that `apply` has added for the image's `VOLUME` paths. */
-const editedMounts: Edit = (deployed, { mounts }) => {
-  const added = deployed.mounts
-    .filter(
-      (mount) => mount.kind === "volume" && mount.perReplica === true && mount.volume.startsWith("own-"),
-    )
-    .filter(({ target }) => !mounts.some((mount) => mount.target === target));
-  return { ...deployed, mounts: [...mounts, ...added] };
-};
 
 function withEdits(deployed: DeploymentSpec, written: DeploymentSpec, edit: Edit): DeploymentSpec {
   const template = withoutEmbeddedConfigs(deployed.template);
@@ -158,10 +152,12 @@ async function projectOf(
   }
 }
 
+/** Returns the service as written, with the volumes that `apply` has added for the image's `VOLUME` paths. */
 function serviceIn({ composed }: Declared, { spec }: DeploymentView): DeploymentSpec | undefined {
-  return composed?.specs.find(
+  const written = composed?.specs.find(
     ({ name, application }) => name === spec.name && application === spec.application,
   );
+  return written && withDeployedVolumes(written, spec);
 }
 
 function changedPaths(deployed: DeploymentSpec, edited: DeploymentSpec): readonly string[] {
