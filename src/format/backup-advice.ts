@@ -27,3 +27,7 @@ export function formatStoppedBackups(addOn: StoreKey): string {
   const name = storeName(addOn);
   return `the add-on ${name} makes no backups while it is stopped; muster scale ${name} 1 starts it`;
 }
+
+export function restoreAllCommand(namespace: string): string {
+  return `muster volume restore --all --backup latest -n ${namespace}`;
+}

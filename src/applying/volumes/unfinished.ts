@@ -1,6 +1,7 @@
 /** The documents that mark a namespace whose data is incomplete, because a clone, a deletion or a restore has not finished. */
 import * as v from "valibot";
 import type { MusterClient } from "../../client/muster-client.ts";
+import { restoreAllCommand } from "../../format/backup-advice.ts";
 import { joined } from "../../format/counting.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
@@ -134,7 +135,7 @@ export async function refuseUnfinishedData(
       throw new ProblemError({
         code: "conflict",
         message: `${joined(names.map(deploymentName))} would start empty on this restored fleet, and ${awaited === undefined ? "may have" : "has"} backups; nothing was changed`,
-        next: `${awaited === undefined ? "first" : "apply it with replicas: 0, and"} run muster volume restore --all --backup latest -n ${namespace}; to start empty, run muster document rm ${namespace}/${unfinishedRestoreName}`,
+        next: `${awaited === undefined ? "first" : "apply it with replicas: 0, and"} run ${restoreAllCommand(namespace)}; to start empty, run muster document rm ${namespace}/${unfinishedRestoreName}`,
       });
   }
 }

@@ -8,6 +8,8 @@ import { bytesOfContent } from "../../../model/container/file-content.ts";
 import { createFleet } from "../../../node/identity/bootstrap-fleet.ts";
 import { saveIdentity, type Identity } from "../../../node/identity/identity.ts";
 import { readBackup } from "../../../backup/backup-file.ts";
+import { RestoredFleet } from "../../../backup/restored-fleet.ts";
+import { readRestored } from "../../../node/identity/pending-restore.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import { unknownDataNode } from "../../../model/storage/unknown-data-node.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
@@ -57,6 +59,23 @@ test("a backup needs --partial while a partition hides machines, and names the g
   expect((await backup(file)).errors).toContain("--partial");
   expect(existsSync(file)).toBe(false);
   expect((await backup(`${file} --partial`)).out).toMatch(/not included: .* 50 % of the fleet/);
+});
+
+test("a partial backup is restored only on request, and marks each namespace with off-site backups", async () => {
+  await node.muster("run web -n blog");
+  const fields = "api: fleet, labels: {muster.program: backup}, command: [repository=rest:x]";
+  await node.muster("apply -f - -n shop", `{name: backup, image: web, ${fields}}`);
+  spyOn(node.agent.fleet, "listNodes").mockResolvedValue({ nodes: [], coverage: 0.5 });
+  await backup(`${file} --partial`);
+  const program = [process.execPath, join(import.meta.dir, "../../../main.ts")];
+  expect(await new RestoredFleet(program, { file }).check().catch(String)).toMatch(
+    /lacks .* 50 % of the fleet/,
+  );
+  const restored = join(node.directory, "restored");
+  await new RestoredFleet(program, { file, isPartial: true }).save(restored);
+  expect(readRestored(restored)?.documents).toMatchObject([
+    { namespace: "shop", name: "muster-unfinished-restore" },
+  ]);
 });
 
 test("the backup contains a deployment's sleep policy", async () => {

@@ -24,10 +24,10 @@ export class DroppedMembers {
   }
 
   names(): readonly string[] {
-    return this.members().map(({ name }) => name);
+    return this.records().map(({ name }) => name);
   }
 
-  members(): readonly MemberRecord[] {
+  records(): readonly MemberRecord[] {
     const listed = new Set(this.#membership.allKnownMembers().map(({ id }) => id));
     return this.#membership.knownNodes().filter(({ id }) => !listed.has(id) && !this.#leavers.has(id));
   }

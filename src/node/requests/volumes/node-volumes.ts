@@ -67,7 +67,7 @@ export class NodeVolumes implements VolumesApi {
     const dropped = new DroppedMembers(ports.membership);
     ports.peers.handle(methods.volumes, async () => ({
       json: jsonOf(volumeViewsSchema, await this.list()),
-      dropped: dropped.members().map(({ id, name }) => ({ node: id, nodeName: name })),
+      dropped: dropped.records().map(({ id, name }) => ({ node: id, nodeName: name })),
     }));
     ports.peers.handle(methods.oldCopies, async () => ({ copies: await this.#oldCopies() }));
     ports.peers.handle(methods.removeVolume, async (_from, { volume, identity, ...key }, deadline) => {
