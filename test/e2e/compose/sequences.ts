@@ -98,7 +98,7 @@ export const sequences: readonly Sequence[] = [
   row("restart after an edited variable", shop,
     up(), editMode, run("restart web", { "web $MODE": "one" }, but.restartReplaces(newWeb))),
   row("restart after an edited read-only file", files.withConfig("ro"),
-    up(), edit("one", "two", "app.conf"), run("restart web", {}, but.needsApply({ exit: "failure", "web /conf/app.conf": "one" }))),
+    up(), edit("one", "two", "app.conf"), run("restart web", {}, but.needsApply({ exit: "failure", "web container": "kept", "web /conf/app.conf": "one" }))),
 
   // Scaling, exec and one-off runs.
   row("scale, and up", shop, up(), run("up -d --scale web=3", { "web/2 container": "new" }), up({ "web/1 container": undefined })),
