@@ -84,3 +84,34 @@ test("a deployment that is split already keeps working, but gets no further repl
   const more = "{name: old, image: web, replicas: 3, mounts: [data:/data, logs:/logs]}";
   expect(await run("apply -f -", more)).toMatch(/^1 .*3 replicas on the volume logs/);
 });
+
+test.each([
+  ["shared", "files", { "*/files": "photo" }],
+  [
+    "perReplica",
+    "own",
+    { "split-own/own": "photo", "split-own/own.0": undefined, "split-own/own.1": undefined },
+  ],
+])("adding %s does to the existing files what the refusal says", async (option, volume, expected) => {
+  const file = (fields: string, mount: string): string =>
+    `{name: split-${volume}, image: web, ${fields} mounts: [{volume: ${volume}, target: /data, ${mount}}]}`;
+  const directories = async () => {
+    const found = world.nodes.map(async ({ volumes }) =>
+      (await volumes.list())
+        .filter((one) => one.volume.split(".")[0] === volume)
+        .map(
+          (one) =>
+            [
+              `${one.owner.name ?? "*"}/${one.volume}`,
+              volumes.files(one.owner.deployment, one.volume),
+            ] as const,
+        ),
+    );
+    return (await Promise.all(found)).flat();
+  };
+  expect(await run("apply -f - --wait", file("", ""))).toMatch(done);
+  for (const [, files] of await directories()) files?.set("upload", "photo");
+  expect(await run("apply -f - --wait", file("replicas: 2,", `${option}: true`))).toMatch(done);
+  const uploads = (await directories()).map(([name, files]) => [name, files?.get("upload")]);
+  expect(uploads.toSorted()).toEqual(Object.entries(expected));
+});

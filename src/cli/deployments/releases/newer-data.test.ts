@@ -8,7 +8,7 @@ import { mainContainer } from "../../../model/deployment/template.ts";
 const node = await createMemoryNode({ images: ["next", "moving"] });
 afterAll(() => node.close());
 
-const waysBack = /muster rollout undo .*muster volume restore/;
+const waysBack = /muster rollout undo.*volume restore/;
 const data = "mounts: [data:/data]";
 const shared = "mounts: [{volume: files, target: /data, shared: true}]";
 const crashes = "entrypoint: [exit, 3]";

@@ -1,4 +1,5 @@
 /** The decisions of a cohort: about the spec, versions, replicas, runs and its own members. */
+import { commandName } from "../../problems/advice-text.ts";
 
 export const cohortRows = {
   // Changes to the spec. `count` is a number, or a change such as `2 -> 3`.
@@ -45,8 +46,7 @@ export const cohortRows = {
   },
   "version-kept": {
     stored: "version {version:text} has failed and is kept for its data: {cause:cause}",
-    shown:
-      "version {version} failed and was not rolled back, to protect its data (go back with muster rollout undo, and muster volume restore if needed): {cause}",
+    shown: `version {version} failed and was not rolled back, to protect its data (go back with ${commandName("undo")}, and volume restore if needed): {cause}`,
   },
   "version-paused": {
     stored: "version {version:text} has failed and is paused: {cause:cause}",
