@@ -96,11 +96,11 @@ test("the downtime warning names the edit that avoids the downtime, and that edi
 });
 
 test.each([
-  ["an undo", "web", "rollout undo shop/db --wait"],
-  ["a failure", "job", "ps -n shop"],
+  ["an undo", ["/web"], "rollout undo shop/db --wait"],
+  ["a failure", ["exit"], "ps -n shop"],
 ])(
   "after %s, start-first does not apply to a volume that it was not declared with",
-  async (_, image, words) => {
+  async (_, entrypoint, words) => {
     const { muster, close } = await createMemoryNode();
     const apply = (db: object) => {
       const volumes = { data: {}, files: { "x-muster-multi-writer": true } };
@@ -109,7 +109,8 @@ test.each([
     try {
       await apply({ image: "web", volumes: ["files:/files", "data:/data"] });
       await apply({
-        image,
+        image: "web",
+        entrypoint,
         command: ["1"],
         volumes: ["files:/files"],
         deploy: { update_config: { monitor: "1s" } },

@@ -104,7 +104,7 @@ test("a deployment stands for its shared replicated volume", async () => {
 test("a name that several snapshots have is refused, and the listed names are unique", async () => {
   const { run, apply, exitsWith, listed } = commandsIn("twice");
   await apply(
-    "{name: db, image: web, replicas: 2, mounts: [{volume: data, target: /d, perReplica: true}, logs:/l]}",
+    "{name: db, image: web, replicas: 2, mounts: [{volume: data, target: /d, perReplica: true}, {volume: logs, target: /l, perReplica: true}]}",
   );
   await run("volume snapshot db/0 --name x");
   await run("volume snapshot db/data.1 --name x");
