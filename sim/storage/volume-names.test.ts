@@ -62,7 +62,10 @@ const only = (kind: string): NonNullable<Kind["refusals"]> => ({
   move: new RegExp(`^1 .*${kind}`),
   verify: new RegExp(`^1 .*(${kind}|db has no replicated volumes)`),
   forget: new RegExp(`^1 .*(${kind}|n2 is up|db has no known data on n2)`),
-  backup: new RegExp(`^1 .*(${kind}|covers no data of \\S+/db)`, "s"),
+  backup: new RegExp(
+    `^1 .*(${kind}|covers no data of \\S+/db|no backup contains the network or CSI volume data)`,
+    "s",
+  ),
   snapshot: new RegExp(`^1 .*(${kind}|db has no volume with data|snapshot of the \\w+ volume data)`),
 });
 

@@ -4,6 +4,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { backupOmissionsOf } from "../../client/queries/backup-coverage.ts";
 import { formatPlace, omittedPlacesOf } from "../../client/queries/omitted-places.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { viewProblem } from "../../model/permissions/confinement.ts";
 import type { DataRef } from "../../model/storage/snapshot.ts";
 import { keptVolumesOf, standsFor } from "../../model/storage/volumes.ts";
 import { parseData } from "./data-name.ts";
@@ -52,9 +53,11 @@ export async function refuseWholeDeployment(
   const omitted = new Set([...places.map(formatPlace), ...separate]);
   // The command itself refuses a deployment without volumes.
   if (omitted.size === 0 || included.length === 0) return;
+  // The agent's refusal of an editor comes first.
+  if (viewProblem(view) !== undefined && (await client.self()).role !== "operator") return;
   throw new CommandFailure({
     code: "conflict",
-    message: `nothing was changed, because the ${kind} lacks ${[...omitted].join(", and ")}`,
+    message: `nothing was changed, because the ${kind} ${kind === "new snapshot" ? "would lack" : "lacks"} ${[...omitted].join(", and ")}`,
     next: `to continue with only the volumes, name them: ${formatVolumes(data, included)}${snapshot === undefined ? "" : `@${snapshot}`}`,
   });
 }

@@ -99,7 +99,7 @@ test("an editor cannot clone undeclared data that an operator-only deployment ha
   await ci.exitsWith(1, "volume clone --all seed-mounted pr-bank");
   await root.run("delete --all --yes --wait -n seed-mounted");
   await root.run("volume clone --all small seed-replaced");
-  await root.run("volume clone --all bank seed-replaced --replace");
+  await root.run("volume clone --all bank seed-replaced --replace --partial");
   for (const source of ["seed-copied", "seed-mounted", "seed-replaced"])
     expect(await ci.exitsWith(1, `volume clone --all ${source} pr-bank`)).toContain("only an operator");
   expect((await filesIn(node, "pr-bank")).size).toBe(0);

@@ -132,7 +132,7 @@ test("an editor cannot clone across the grant's boundary, or touch operator-only
   const host = "{name: host, image: web, mounts: [data:/data, /etc:/host]}";
   await commandsIn("shop").apply(db, host);
   await commandsIn("bank").apply(db);
-  for (const data of ["shop/host", "bank/db"])
+  for (const data of ["shop/host/data", "bank/db"])
     await commandsIn("shop").run(`volume snapshot ${data} --name x`);
   const editor = userAt(node, { name: "ann", role: "editor", namespaces: ["shop"] });
   try {
