@@ -84,7 +84,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
 
   test.skipIf(!isLong)("an update stops no member while another waits for its data", async () => {
     const fleet = await Members.boot(seed);
-    const fields = { ...ordered, mounts: ["data:/data"] };
+    const fields = { ...ordered, mounts: [{ volume: "data", target: "/data", perReplica: "true" }] };
     await fleet.start(3, fields);
     const lost = fleet.nodeOf("db-0");
     world.powerOff(lost);
@@ -119,7 +119,11 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     "the manual strategy updates only new instances, and not a replica that returns after a reboot",
     async () => {
       const fleet = await Members.boot(seed);
-      const fields = { ...ordered, update: { strategy: "manual" }, mounts: ["data:/data"] };
+      const fields = {
+        ...ordered,
+        update: { strategy: "manual" },
+        mounts: [{ volume: "data", target: "/data", perReplica: "true" }],
+      };
       await fleet.start(2, fields);
       await fleet.apply(2, fields, "b");
       await fleet.run(5_000);

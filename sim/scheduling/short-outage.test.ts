@@ -22,7 +22,7 @@ describe.if(isLong)("the original replicas stay", () => {
     "only a startup probe": { probes: { startup: { ...probe, failureThreshold: "60" } } },
     "no probe": { replicas: "2", probes: {} },
     "ordered replicas": { replicas: "3", ordinals: "ordered" },
-    volumes: { replicas: "3", mounts: ["data:/data"] },
+    volumes: { replicas: "3", mounts: [{ volume: "data", target: "/data", perReplica: "true" }] },
     "a sleep policy": { scale: { min: "0", idle: "1m", sleep: "freeze" } },
   };
   for (const ms of [2_000, 8_000, 15_000]) {
