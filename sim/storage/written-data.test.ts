@@ -4,11 +4,16 @@
  */
 import { afterEach, describe, expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
-import { containerResourcesDefault, singleContainer } from "../../src/model/deployment/template.ts";
+import {
+  containerResourcesDefault,
+  mainContainer,
+  singleContainer,
+} from "../../src/model/deployment/template.ts";
 import { deploymentLabel, replicaLabel } from "../../src/model/container/labels.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { muster } from "./command-line.ts";
 import { agent, bootWorld, closeWorld, world } from "./harness.ts";
+import { oneOffFrom } from "../../src/client/one-off/source-spec.ts";
 
 afterEach(closeWorld);
 
@@ -118,8 +123,8 @@ const operations: Record<string, (home: SimulatedNode, deploy: Deploy) => Promis
   },
 };
 
-async function deployed(deploy: Deploy): Promise<ReturnType<typeof containers>[number]> {
-  await bootWorld({ seed: 5, nodes: 3 });
+async function deployed(deploy: Deploy, nodes = 3): Promise<ReturnType<typeof containers>[number]> {
+  await bootWorld({ seed: 5, nodes });
   const config = { entrypoint: ["/redis"], command: [], env: [], workingDirectory: "/", user: "" };
   world.registry.publish("redis", { ...config, volumes: ["/data"] });
   await deploy(1);
@@ -158,6 +163,23 @@ describe.each(Object.entries(places))("a file in %s", (_place, deploy) => {
     expect([...faults]).toEqual([]);
   });
 
+  test("is still there after a recovery from the loss of all voters", async () => {
+    const first = await deployed(deploy, 6);
+    const filesOf = fileLookup();
+    filesOf(first).set("orders", "1");
+    const { voters } = JSON.parse((await muster("inspect db --json")).out);
+    const lost = world.nodes.filter(
+      (node) => node === first.node || JSON.stringify(voters).includes(node.id),
+    );
+    for (const node of lost) world.powerOff(node);
+    await world.run(30_000);
+    await must("recover db");
+    await world.run(30_000);
+    expect(containers()).toEqual([]);
+    for (const node of lost) await world.startAgent(node);
+    expect(filesOf(await running()).get("orders")).toBe("1");
+  });
+
   test("makes the service wait for its machine, until a user abandons the file", async () => {
     const { node } = await deployed(deploy);
     expect((await muster("ps")).errors).toContain(`without ${node.name}, db stops`);
@@ -194,6 +216,32 @@ test("replicas and services that write to one host folder start on the machine o
   await must("apply -f - --wait", `${service("web")}\n---\n${service("worker")}`);
   await must("scale web 4 --wait");
   expect(world.running().map(({ node }) => node.name)).toEqual(Array(6).fill(world.live[0]?.name));
+});
+
+test("a new service starts where its namespace last wrote to the folder", async () => {
+  const { node } = await deployed(manifest("image: web, mounts: [/srv/data:/data], place: {on: [node=n2]}"));
+  await must("apply -f - --wait", "{name: worker, image: web, mounts: [/srv/data:/data]}");
+  expect(world.running().map((one) => one.node)).toEqual([node, node]);
+});
+
+test("a one-off run of a stopped service gets the machine with its folder", async () => {
+  const { node } = await deployed(manifest("image: web, mounts: [/srv/data:/data]"));
+  await must("stop db --wait");
+  const found = await world.settle(agent().deployments.inspect({ namespace: "default", name: "db" }), 10_000);
+  assert(found?.ok === true, "a view");
+  const { place } = oneOffFrom(found.value, mainContainer(found.value.spec.template), undefined);
+  expect(place?.on).toEqual([`node=${node.id}`]);
+});
+
+test("an undo to a version with a host folder drops start-first, and returns to that folder", async () => {
+  const { node } = await deployed(manifest("image: web, mounts: [/srv/data:/data]"));
+  await must(`node cordon ${node.name}`);
+  await manifest("image: web, update: {order: start-first}")(2);
+  await running();
+  await must(`node drain ${node.name}`);
+  await must("rollout undo db");
+  await world.run(30_000);
+  expect((await running()).node).toBe(node);
 });
 
 test("a user can abandon a host folder on a running machine once the service is stopped", async () => {

@@ -12,6 +12,7 @@ import { isEverywhere, placeText } from "../../model/scheduling/constraints.ts";
 import { isGuest } from "../../model/storage/guest.ts";
 import type { DeploymentView, NodeView, VolumesView } from "../../model/views.ts";
 import type { PromisesView } from "../../api/fleet.ts";
+import { dataVolumesOf } from "../../model/deployment/template.ts";
 
 /** Returns a created machine without the taint `no-overlay`, which another such machine would get too. */
 export function poolBinOf(node: NodeView, deployments: readonly DeploymentView[]): Bin {
@@ -47,7 +48,11 @@ export function isPinned(
   if (nodes.some(({ status, relays }) => status !== "left" && relays?.join() === node.name)) return true;
   return deployments.some((view) => {
     const data = [...(view.homes ?? []), ...(view.copies ?? []).flatMap(({ copies }) => copies)];
-    if (data.some((one) => one.node === node.id)) return true;
+    // The files in the `VOLUME` of an `everywhere` deployment belong to their machine, and end with it.
+    const isOfMachine =
+      isEverywhere(view.spec.place) &&
+      dataVolumesOf(view.spec.template).every((one) => one.startsWith("own-"));
+    if (!isOfMachine && data.some((one) => one.node === node.id)) return true;
     // A finished hook is still listed for a moment after its deletion.
     if (view.status !== "active") return false;
     if (isEverywhere(view.spec.place) || binOf(node, [view]).replicas.length === 0) return false;

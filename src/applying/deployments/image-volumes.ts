@@ -25,6 +25,7 @@ import { hasSecrets } from "../../model/container/secret-file.ts";
 import type { MovedTags } from "./moved-tags.ts";
 import { copiesConflict } from "../../model/storage/copies-conflicts.ts";
 import { behindProblem, isBehind } from "../../model/fleet/protocol.ts";
+import { withoutOrder } from "../../model/deployment/stop-first.ts";
 
 const readTimeoutMs = 4_000;
 
@@ -88,9 +89,13 @@ export function imageVolumeResolver(
     const kept = deployed === undefined ? spec : withDeployedVolumes(spec, deployed);
     const isNew = view === undefined || moved.length > 0 || !(await isKnownVersion(client, kept, view));
     // A new version keeps the pins of its unchanged tags.
-    const result = isNew
+    const mounted = isNew
       ? withImageVolumes(spec, deployed, await pathsOf(spec, [...pins, ...current]))
       : kept;
+    // Compose ignores `start-first`, so its files set that order also where it cannot apply.
+    const isCompose = options.services?.includes(deploymentName(spec)) === true;
+    const result =
+      isCompose && orderConflict(mounted, mounted.template) !== undefined ? withoutOrder(mounted) : mounted;
     refuse(result, ownVolumesOf(result), conflictOf(result), options);
     const conflict = unbuilt.length === 0 ? copiesConflict(result) : undefined;
     if (conflict !== undefined)

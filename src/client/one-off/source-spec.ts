@@ -37,7 +37,7 @@ export function oneOffFrom(
   const files = chosen.files.map(({ content, ...file }) =>
     file.secret === true || content === undefined ? file : { ...file, content },
   );
-  const slot = replica ?? 0;
+  const slot = replica ?? firstSlotOf(view);
   const template = {
     ...shared,
     labels: {},
@@ -50,7 +50,9 @@ export function oneOffFrom(
     replica !== undefined || boundPathsOf(template).length + localVolumeMountsOf(template).length > 0;
   const place = placeOf(view, {
     hasVolumes: keepsData(template) || isGuest(template),
-    node: needsSourceNode ? view.replicas.find((one) => one.replica === slot)?.node : undefined,
+    node: needsSourceNode
+      ? [...(view.homes ?? []), ...view.replicas].find((one) => one.replica === slot)?.node
+      : undefined,
   });
   const privacy = view.spec.private === true ? { private: true as const } : {};
   return {
@@ -61,6 +63,12 @@ export function oneOffFrom(
     place,
     ...privacy,
   };
+}
+
+/** Returns the slot whose data a run uses by default. An update may have left slot 0 unused. */
+function firstSlotOf({ replicas, homes = [] }: DeploymentView): number {
+  const used = homes.filter((home) => replicas.some(({ replica }) => replica === home.replica));
+  return (used[0] ?? homes[0])?.replica ?? 0;
 }
 
 /**

@@ -41,9 +41,9 @@ export function recordWithDeclaration(state: CohortState): CohortRecord {
 
 /** Returns the declaration for the cohort record, or undefined if the spec is too large. */
 export function declarationFromState(state: CohortState): RecordDeclaration | undefined {
-  const { job, ...rest } = state;
+  const { job, unnamedData, ...rest } = state;
   const bare = declarationIfSmall({ ...rest, pins: state.pins.get(state.templateHash) ?? [] });
-  const declaration = bare === undefined || job === undefined ? bare : { ...bare, job: withoutOutput(job) };
+  const declaration = bare && { ...bare, ...omitUndefined({ job: job && withoutOutput(job), unnamedData }) };
   const fallback = fallbackOf(state);
   if (declaration === undefined || fallback === undefined) return declaration;
   const withFallback = { ...declaration, fallback };

@@ -15,7 +15,7 @@ import { behindProblem, protocolOfChange } from "../../model/fleet/protocol.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Instant, Machine } from "../machine.ts";
 import { applyCommand } from "./log/apply.ts";
-import { asLogged, dataFlags } from "./log/entry-flags.ts";
+import { asLogged } from "./log/entry-flags.ts";
 import { changeProblem } from "./leader/change-checks.ts";
 import type { OwnChange } from "./log/commands.ts";
 import { fleetOf, outdatedNodeNames, nodeName, type KnownFleet } from "./fleet.ts";
@@ -287,8 +287,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       });
     this.#waiting.add(requestId);
     const command = {
-      ...asLogged(change, this.#state),
-      ...dataFlags(this.#state, this.#fleet ?? emptyFleet),
+      ...asLogged(change, this.#state, this.#fleet ?? emptyFleet),
       requestId,
       ...byField(by),
       keepsAdvice: true,

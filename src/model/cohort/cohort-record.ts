@@ -103,6 +103,8 @@ export interface RecordDeclaration {
   readonly fallback?: Fallback;
   /** For jobs: past and due runs. */
   readonly job?: JobState;
+  /** As in `CohortState`. */
+  readonly unnamedData?: readonly string[];
 }
 
 /** The last version that ran successfully. `successor` identifies the current version. */

@@ -17,3 +17,10 @@ export function updateStopsFirst(old: ReplicaTemplate, spec: DeploymentSpec): bo
     ![old, template].every((one) => canStartFirst(one, update?.order))
   );
 }
+
+export function withoutOrder({
+  update: { order: _order, ...update } = {},
+  ...spec
+}: DeploymentSpec): DeploymentSpec {
+  return Object.keys(update).length === 0 ? spec : { ...spec, update };
+}

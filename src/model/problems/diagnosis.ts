@@ -274,6 +274,13 @@ function obstacleProblem(
       { kind: "forget-data", deployment, nodeName },
     );
   const need = found.isLasting ? "person" : "attention";
+  if (found.volumes.length === 0 && view.homes !== undefined)
+    return problem(
+      found,
+      need,
+      { kind: "fit-node", nodeName },
+      { kind: "forget-data", deployment, nodeName },
+    );
   const move = view.homes === undefined ? [] : [{ kind: "move-data", deployment } as const];
   return problem(found, need, { kind: "fit-node", nodeName }, ...move, { kind: "remove-data", nodeName });
 }
@@ -455,13 +462,17 @@ function misplacementProblem(view: Diagnosed, replica: ReplicaView): DeploymentP
   const { misfit, nodeName, wantedOn } = replica;
   if (misfit === undefined) return undefined;
   const symptom = { kind: "misplaced", ...about(replica), misfit } as const;
-  if (homes.some((home) => home.replica === replica.replica)) {
+  // Only volumes can move.
+  if (outline.dataVolumes.length > 0 && homes.some((home) => home.replica === replica.replica)) {
     const which = homes.every(({ node }) => node === replica.node) ? {} : { replica: replica.replica };
     const to = wantedOn === undefined ? {} : { to: wantedOn };
     const move = { kind: "move-data", deployment: deploymentName(view), ...which, ...to } as const;
     return problem({ ...symptom, move }, "attention", move, { kind: "fit-node", nodeName });
   }
-  return problem(symptom, outline.canOverlap ? "time" : "attention", { kind: "fit-node", nodeName });
+  return problem(symptom, outline.canOverlap && homes.length === 0 ? "time" : "attention", {
+    kind: "fit-node",
+    nodeName,
+  });
 }
 
 /**

@@ -35,13 +35,17 @@ export interface DataHolder {
   readonly unnamedData?: readonly string[] | undefined;
 }
 
-/** The host paths that hold devices, sockets, the kernel's state or the time zone. */
+/** The host paths that hold devices, sockets, the kernel's state or the machine's own settings. */
 const systemSource =
-  /^\/(dev|proc|sys|(var\/)?run(?!\/media\/)|lib\/modules|tmp\/\.X11-unix|etc\/(localtime|timezone))(\/|$)|\.sock(et)?$/;
+  /^\/(dev|proc|sys|(var\/)?run(?!\/media\/)|lib\/modules|tmp\/\.X11-unix|etc\/(localtime|timezone|hosts|hostname|passwd|group|machine-id|ssl\/certs))(\/|$)|\.sock(et)?$/;
 
-/** The names of configuration files. Other files, such as `app.db` or `acme.json`, may have data. */
+/** The names of configuration files and scripts. */
 const configFile =
-  /\.(conf|cfg|cnf|ini|ya?ml|toml|hcl|xml|properties|env|pem|key|crt|sql|sh|template)$|\/(Caddyfile|Corefile|[^/]*(config|settings)[^/]*\.(json|js|php|py))$/i;
+  /[^/]\.(conf|cfg|cnf|ini|json|ya?ml|toml|hcl|xml|properties|env|pem|key|crt|sql|sh|js|php|py|vcl|rules|types|template)$|\/(\.env|\.ht\w+|[A-Z]\w+file|crontab)$/;
+
+/** Files and folders with such an extension in which programs keep data. */
+const dataFile =
+  /(acme|data|db|database|state|store|users?|cache|sessions?)\.(json|ya?ml|xml)$|\/(acme\.sh|wiki\.js)$/i;
 
 /** The container paths whose files no program expects to find again. */
 const disposableTrees = ["/dev", "/tmp", "/run", "/var/run", "/var/tmp", "/var/cache", "/var/log"];
@@ -57,7 +61,8 @@ export function dataBindsOf({
     .filter(({ readOnly, source, subpath, bindType }) => {
       const path = subpath === undefined ? source : `${source}/${subpath}`;
       if (readOnly || systemSource.test(path)) return false;
-      return bindType === "directory" || ((bindType ?? "file") === "file" && !configFile.test(path));
+      const isConfig = configFile.test(path) && !dataFile.test(path);
+      return bindType === "directory" || ((bindType ?? "file") === "file" && !isConfig);
     });
 }
 

@@ -21,7 +21,7 @@ import type { Run } from "../../model/jobs/job.ts";
 import { isNearOthers } from "../../model/scheduling/constraints.ts";
 import { type DeploymentSpec, replicasMax } from "../../model/deployment/spec.ts";
 import { keepsData, keepsOwnData, sharedVolumesOf } from "../../model/deployment/template.ts";
-import type { DataLocations } from "../fleet/directory/data-locations.ts";
+import { folderIdOf, type DataLocations } from "../fleet/directory/data-locations.ts";
 import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
 import { placementRequestFor, type OfferRequestPorts, type OfferResults } from "./request-offers.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
@@ -33,8 +33,8 @@ import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { chainHead, chainStart, withChain } from "../../core/cohort/log/history-chain.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
 import { snapshotDataOf } from "../cohorts/raft/log-encoding.ts";
-import { hasLocalData, sharesBinds } from "../../model/storage/replica-data.ts";
-import { hasFreeSlots } from "../../core/cohort/slots.ts";
+import { isTiedToData, sharesBinds, tyingBindsOf } from "../../model/storage/replica-data.ts";
+import { closedForData, hasFreeSlots } from "../../core/cohort/slots.ts";
 
 export interface InitialPlacementPorts {
   readonly policy: PlacementPolicy;
@@ -98,7 +98,7 @@ const noDataNodes: DataNodes = new Map();
 
 export async function initialPlacement(
   { policy, peers, dataPlaces, volumeLocations }: InitialPlacementPorts,
-  { deployment, spec, mayWait, hasBegun }: Omit<InitialSpec, "templateHash" | "requestId">,
+  { deployment, spec, mayWait, hasBegun, left }: Omit<InitialSpec, "templateHash" | "requestId">,
   { offers, refusals, awaited }: OfferResults,
 ): Promise<InitialPlacement> {
   const { template, replicas } = spec;
@@ -106,15 +106,18 @@ export async function initialPlacement(
   const volumes = held === undefined ? sharedVolumesOf(spec) : [`${spec.namespace}/${held}`];
   const found = await Promise.all(volumes.map((volume) => volumeLocations.of(volume)));
   const shared = found.filter((dataNode) => dataNode !== undefined);
-  const hasData = template.oneOff === undefined ? hasLocalData(spec) : keepsData(template);
+  const hasData =
+    template.oneOff === undefined
+      ? isTiedToData({ spec, unnamedData: left?.state.unnamedData })
+      : keepsData(template);
   const { homes: own, hadCopies = false } = hasData
     ? await ownDataNodes(dataPlaces, deployment, spec)
     : { homes: noDataNodes };
-  // A host path means the folder of the machine on which the user applies it. All services then get the same folder.
-  const isLocal = shared.length + own.size === 0 && hasData && sharesBinds(spec);
-  const node = isLocal
-    ? offers.find((offer) => offer.node === peers.self)?.node
-    : shared.find(({ isMade }) => isMade)?.node;
+  const isNew = left === undefined && shared.length + own.size === 0;
+  const node =
+    isNew && hasData && sharesBinds(spec)
+      ? await folderNode({ peers, dataPlaces }, spec, offers)
+      : shared.find(({ isMade }) => isMade)?.node;
   const dataNodes =
     node === undefined || (own.size > 0 && keepsOwnData(template))
       ? own
@@ -148,6 +151,22 @@ export async function initialPlacement(
   };
 }
 
+/**
+ * Returns the node for a new deployment that writes to host paths, among those that offer: the one on which another
+ * deployment last used such a path, or else this node, whose folder the user means.
+ */
+async function folderNode(
+  { peers, dataPlaces }: Pick<InitialPlacementPorts, "peers" | "dataPlaces">,
+  spec: DeploymentSpec,
+  offers: OfferResults["offers"],
+): Promise<NodeId | undefined> {
+  const used = await Promise.all(
+    tyingBindsOf(spec).map(({ source }) => dataPlaces.of(folderIdOf(spec.namespace, source))),
+  );
+  const wanted = [...used.flatMap(([newest]) => newest?.node ?? []), peers.self];
+  return wanted.find((node) => offers.some((offer) => offer.node === node));
+}
+
 async function ownDataNodes(
   dataPlaces: Pick<DataLocations, "of">,
   deployment: DeploymentId,
@@ -174,7 +193,11 @@ async function ownDataNodes(
 /** Adds the directory's data locations to a recovered state that lacks them. */
 function withDataNodes(state: CohortState, dataNodes: DataNodes): CohortState {
   const isComplete = state.homes.size > 0 && state.spec.template.copies === undefined;
-  return isComplete ? state : { ...state, homes: new Map([...dataNodes, ...state.homes]) };
+  if (isComplete) return state;
+  const located = { ...state, homes: new Map([...dataNodes, ...state.homes]) };
+  // A state that was rebuilt from the cohort record does not know which slots the replicas had.
+  const isRebuilt = state.steward === undefined && hasFreeSlots(state.spec);
+  return isRebuilt ? { ...located, closed: closedForData(located) } : located;
 }
 
 export interface InitialState {

@@ -55,6 +55,7 @@ import { isGuest } from "../../model/storage/guest.ts";
 import type { ResourceWarning } from "../../model/usage/warnings.ts";
 import { cdiDevicesOf } from "../../model/container/cdi.ts";
 import { missingDevice } from "./admission/missing-device.ts";
+import { registerStored } from "./admission/other-data.ts";
 
 export class PromiseTableDriver {
   readonly awards: Awards;
@@ -207,6 +208,9 @@ export class PromiseTableDriver {
       one.kind === "promise" && one.phase === "running" ? one.terms : [],
     );
     this.mounts.start(live, running);
+    for (const one of records)
+      if (one.kind === "promise" && one.phase !== "stopped")
+        registerStored(this.#ports, this.summary().node, one);
     const leasesLeftMs = this.leases.inherit(live);
     this.#lane.feed({ kind: "start", records, ...found, leasesLeftMs, wallMs: clock.wallMs() });
     this.#unwatchHolds = fabric.holds?.watch((endpointId) =>

@@ -29,7 +29,7 @@ export interface AwardPorts {
   readonly clock: Clock;
   readonly fabric: Fabric;
   readonly volumeLocations: Pick<VolumeLocations, "claim">;
-  readonly dataPlaces: Pick<DataLocations, "registerNewest">;
+  readonly dataPlaces: Pick<DataLocations, "register" | "registerNewest">;
 }
 
 export interface PromiseTableDriverPorts

@@ -120,6 +120,7 @@ const undoChange = {
   to: v.exactOptional(countSchema),
   keepsCopies: v.exactOptional(v.literal(true)),
   resetsOrder: v.exactOptional(v.literal(true)),
+  tiesBinds: v.exactOptional(v.literal(true)),
 };
 const configsChange = {
   kind: v.literal("configs"),
@@ -318,6 +319,7 @@ export const cohortCommandSchema = byKind([
     templateHash: hashSchema,
     cause: causeSchema,
     resetsOrder: v.exactOptional(v.literal(true)),
+    tiesBinds: v.exactOptional(v.literal(true)),
     protectsData: v.exactOptional(v.literal(true)),
   }),
   v.object({ ...stamp, kind: v.literal("settled"), templateHash: hashSchema }),

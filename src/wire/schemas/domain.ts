@@ -353,6 +353,7 @@ export const cohortRecordSchema = v.object({
       specVersion: countSchema,
       declaredMs: millisSchema,
       job: v.exactOptional(jobStateSchema),
+      unnamedData: v.exactOptional(v.array(v.string())),
       fallback: v.exactOptional(
         v.object({
           version: countSchema,

@@ -26,10 +26,12 @@ export function tiedDownNotes(
   if (binds.length > 0 && (before === undefined || tyingBindsOf(before).length === 0)) {
     const cause = `it writes to ${joined([...new Set(binds.map(({ source }) => source))])}`;
     if (resolved?.workloads.has(name) === true) return note(cause, "to survive that machine, use a claim");
+    if (spec.job !== undefined)
+      return note(cause, "to survive that machine, mount an NFS or SMB volume instead");
     const shared = isCompose ? composed?.downtimeAdvice.get(name) : manifestSharing(spec);
     return note(
       cause,
-      `to survive that machine, mount a volume instead and add ${copies}, or a tmpfs if the files are disposable`,
+      `to survive that machine, add \`:ro\` if it only reads, mount a tmpfs if the files are disposable, or mount a volume and add ${copies}`,
       shared && `or ${shared}`,
     );
   }

@@ -117,16 +117,14 @@ test("a new version reads the image that it will run, and not the tag's newest",
   expect(await mountsOf("pinned")).toEqual(["own-data:/data", "own-new:/new"]);
 });
 
-test("start-first is refused before any change, and the suggested line settles it", async () => {
+test("a Compose service with a VOLUME stops first, whatever its order", async () => {
   const service = { image: "redis", deploy: { update_config: { order: "start-first" } } };
-  const refusal = /VOLUME \/data, and with start-first.*\n.*add tmpfs: \[\/data\]/;
-  for (const command of ["plan", "apply"])
-    expect(await compose("first", service, {}, command)).toMatchObject({
-      code: 1,
-      errors: expect.stringMatching(refusal),
-    });
-  expect(await client.deployments("first")).toEqual([]);
-  expect((await compose("first", { ...service, tmpfs: ["/data"] })).code).toBe(0);
+  await compose("first", service);
+  expect((await view("first")).spec.update?.order).toBeUndefined();
+  expect(await compose("first", service)).toMatchObject(unchanged);
+});
+
+test("a manifest with start-first is refused, and the suggested line settles it", async () => {
   const fields = { image: "redis", update: { order: "start-first" } };
   const [, mounts] = /add (mounts: .*\]);/.exec((await manifest("cache", fields)).errors) ?? [];
   await manifest("cache", { ...fields, ...Object(Bun.YAML.parse(mounts ?? "")) });
@@ -136,11 +134,11 @@ test("start-first is refused before any change, and the suggested line settles i
 });
 
 test("a running deployment with a conflict is refused only when its template changes", async () => {
-  const service = { image: "unseen", deploy: { update_config: { order: "start-first" } } };
-  await compose("running", service);
+  const fields = { image: "unseen", update: { order: "start-first" } };
+  await manifest("running", fields);
   publish("unseen", "/data");
-  expect(await compose("running", service)).toMatchObject(unchanged);
-  expect((await compose("running", { ...service, ...edited })).errors).toContain("VOLUME /data");
+  expect(await manifest("running", fields)).toMatchObject(unchanged);
+  expect((await manifest("running", { ...fields, env: { RELEASE: "2" } })).errors).toContain("VOLUME /data");
 });
 
 test("a shared replicated volume and warm are refused beside a VOLUME", async () => {

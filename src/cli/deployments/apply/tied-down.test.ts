@@ -53,10 +53,13 @@ test.each(["image: redis", nas])(
   },
 );
 
-test("a Compose service with start-first and one replica stays tied to its host folder", async () => {
-  const service = `${nas}, deploy: {update_config: {order: start-first}}`;
-  expect(await output("plan -n order", compose(service))).toContain("app stays on one machine");
-});
+test.each([1, 2])(
+  "a Compose service with start-first and %d replicas stays tied to its host folder",
+  async (count) => {
+    const service = `${nas}, deploy: {replicas: ${count}, update_config: {order: start-first}}`;
+    expect(await output("plan -n order", compose(service))).toContain("app stays on one machine");
+  },
+);
 
 test("a service cannot write to a host folder beside a replicated volume", async () => {
   const file = (mode: string) =>

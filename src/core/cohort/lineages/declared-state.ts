@@ -38,7 +38,11 @@ export function declaredState(record: CohortRecord): CohortState | undefined {
     rollout: { version: 1, declaredMs, isUnderWay: false, former: [] },
     ...(declaration.fallback === undefined ? {} : onTrial(state, declaration.fallback)),
     ...(spec.ordinals === "ordered" && { startedSlots: wantedSlots(state) }),
-    ...omitUndefined({ series: record.series, priorLine: record.priorLine }),
+    ...omitUndefined({
+      series: record.series,
+      priorLine: record.priorLine,
+      unnamedData: declaration.unnamedData,
+    }),
     specVersion,
     job: declaration.job ?? state.job,
     requests: new Map(),

@@ -18,6 +18,7 @@ import { lateDeletionOf } from "./declared-state.ts";
 import { recoveredState } from "./recovered-state.ts";
 import { mayFail } from "../versions/versions.ts";
 import { sleepDefaults } from "../../../model/deployment/sleep.ts";
+import { fleetOf } from "../fleet.ts";
 
 const deployment = "d".repeat(32);
 
@@ -74,7 +75,10 @@ function met(
       report: { promise: id, seq: 7, phase: "running", ready: true, restarts: 0, sinceMs: 1, containers },
     })),
   };
-  return after(holding, hasFlags ? asLogged(change, holding) : change);
+  return after(
+    holding,
+    hasFlags ? asLogged(change, holding, fleetOf({ alive: [], suspect: [], dead: [] })) : change,
+  );
 }
 
 const conflicts = ({ history }: CohortState): readonly string[] =>
@@ -371,7 +375,9 @@ test.each<UserChange>([
   const kept = after(state(), { kind: "declare", spec, templateHash: "word", createOnly: false });
   const joined = met(kept, after(after(recovered(kept), { kind: "restart" }), { kind: "restart" }));
   expect(joined.templateHash).toBe(`word+${joined.specVersion + 1}`);
-  expect(after(joined, asLogged(change, joined)).templateHash).not.toBe(joined.templateHash);
+  expect(
+    after(joined, asLogged(change, joined, fleetOf({ alive: [], suspect: [], dead: [] }))).templateHash,
+  ).not.toBe(joined.templateHash);
 });
 
 test.each([

@@ -423,7 +423,7 @@ function applySpec(
 
 function undo(
   draft: Draft,
-  { to, keepsCopies, resetsOrder }: Extract<UserChange, { readonly kind: "undo" }>,
+  { to, keepsCopies, ...flags }: Extract<UserChange, { readonly kind: "undo" }>,
 ): RequestOutcome {
   const why = causeText("undone");
   // Undoing a held update returns to the running version.
@@ -438,7 +438,7 @@ function undo(
   // keep the hashes distinct.
   if (dropUpdate(draft, why) && keepsCopies === true) draft.specVersion += 1;
   const { template, templateHash } = undoTarget(draft, former.value, keepsCopies === true);
-  const response = applySpec(draft, rolledBack(draft, template, resetsOrder), templateHash, {
+  const response = applySpec(draft, rolledBack(draft, template, flags), templateHash, {
     resumes: true,
     describe: (fields) => causeText("rollback", { ...fields, version: former.value.version }),
   });

@@ -109,7 +109,13 @@ type RequestedChange =
    * Rolls back to version `to`, by default the last one that ran. The leader adds `keepsCopies`, which makes
    * the restored template keep the current contents of configs and secrets (see `versions/undo.ts`).
    */
-  | { readonly kind: "undo"; readonly to?: number; readonly keepsCopies?: true; readonly resetsOrder?: true }
+  | {
+      readonly kind: "undo";
+      readonly to?: number;
+      readonly keepsCopies?: true;
+      readonly resetsOrder?: true;
+      readonly tiesBinds?: true;
+    }
   /**
    * The latest config versions. The deployment adopts each version that is newer than the one in its spec.
    * Logged only if the spec uses configs. With `keepsLoaded`, a new version keeps the pins of loaded images.
@@ -237,6 +243,7 @@ export type LeaderChange =
       readonly templateHash: string;
       readonly cause: Cause;
       readonly resetsOrder?: true;
+      readonly tiesBinds?: true;
       /** A rollback could harm the data, so the entry applies as with `onFailure: wait`. */
       readonly protectsData?: true;
     }

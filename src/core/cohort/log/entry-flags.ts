@@ -15,6 +15,7 @@
  * | `keepsCopies`      | `undo`             | also restores the former contents of configs and secrets                |
  * | `resetsOrder`      | `undo`, `failed`   | keeps `start-first`, although the restored template writes a new volume |
  * | `protectsData`     | `failed`, `award`  | rolls back, or awards only the earlier version during a pause           |
+ * | `tiesBinds`        | `undo`, `failed`   | the same for a new host path                                            |
  * | `keepsLoaded`      | `configs`          | gives the new version no pins of loaded images                          |
  * | `comparesSettings` | `met`              | ignores differences in `update`, `job`, `application` and `guarantee`   |
  * | `keepsOutcomes`    | `met`              | records a conflicting version as `replaced`, even if that version ran   |
@@ -48,13 +49,16 @@ const hashingKinds: ReadonlySet<UserChange["kind"]> = new Set(["configs", "decla
 export function asLogged(
   change: UserChange,
   state: CohortState | undefined,
-): UserChange & Pick<RequestStamp, "checksEnds" | "skipsUsedNumbers"> {
+  fleet: KnownFleet,
+): UserChange & Pick<RequestStamp, "checksEnds" | "skipsUsedNumbers" | "opensData"> {
   const hasUnknownEnds = state?.promises.values().some(hasUnknownEnd) === true;
   const mayReuseNumber =
     state !== undefined &&
     numberInHash(state.templateHash) > state.specVersion &&
     hashingKinds.has(change.kind);
+  const hasUnusedData = state?.homes.keys().some((slot) => !isWantedSlot(state, slot)) === true;
   const flags = {
+    ...(hasUnusedData && outdatedNodeNames(fleet, 7).length === 0 ? ({ opensData: true } as const) : {}),
     ...(hasUnknownEnds ? ({ checksEnds: true } as const) : {}),
     ...(mayReuseNumber ? ({ skipsUsedNumbers: true } as const) : {}),
   };
@@ -66,7 +70,8 @@ export function asLogged(
   }
   if (change.kind === "configs") return { ...change, ...flags, keepsLoaded: true };
   if (change.kind === "move" && change.stage === "moved") return { ...change, ...flags, keepsRuns: true };
-  if (change.kind === "undo") return { ...change, ...flags, keepsCopies: true, ...rollbackFlags(state) };
+  if (change.kind === "undo")
+    return { ...change, ...flags, keepsCopies: true, ...rollbackFlags(state, fleet) };
   if (change.kind !== "scale" && change.kind !== "declare") return { ...change, ...flags };
   const replicas = change.kind === "scale" ? change.replicas : change.spec.replicas;
   const smaller = replicas < (state?.spec.replicas ?? 0) ? ({ keepsRunning: true } as const) : {};
@@ -81,15 +86,13 @@ export function asLogged(
   };
 }
 
-/** Returns the flag of a request, which only a deployment with data in an unused slot needs. */
-export function dataFlags(state: CohortState | undefined, fleet: KnownFleet): { readonly opensData?: true } {
-  const hasUnusedData = state?.homes.keys().some((slot) => !isWantedSlot(state, slot)) === true;
-  return hasUnusedData && outdatedNodeNames(fleet, 7).length === 0 ? { opensData: true } : {};
-}
-
-/** Returns the flag of a rollback that must check whether `start-first` suits the restored template. */
-export function rollbackFlags(state: CohortState | undefined): { readonly resetsOrder?: true } {
-  return state?.spec.update?.order === "start-first" ? { resetsOrder: true } : {};
+/** Returns the flags of a rollback that must check whether `start-first` suits the restored template. */
+export function rollbackFlags(
+  state: CohortState | undefined,
+  fleet: KnownFleet,
+): { readonly resetsOrder?: true; readonly tiesBinds?: true } {
+  if (state?.spec.update?.order !== "start-first") return {};
+  return { resetsOrder: true, ...(outdatedNodeNames(fleet, 7).length === 0 && { tiesBinds: true }) };
 }
 
 /** Returns the change of locks with its flag, which only the first such entry of an epoch needs. */

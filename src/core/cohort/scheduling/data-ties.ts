@@ -51,5 +51,6 @@ export class DataTies {
 export function applyTies(draft: Draft, { promises, unnamedData }: Ties): void {
   const tied = promises.flatMap((id) => draft.promises.get(id) ?? []).filter(isServing);
   draft.homes = new Map([...draft.homes, ...tied.map(({ replica, node }) => [replica, node] as const)]);
+  if (unnamedData.join("\0") !== (draft.unnamedData ?? []).join("\0")) draft.charterVersion += 1;
   draft.unnamedData = unnamedData.length === 0 ? undefined : unnamedData;
 }

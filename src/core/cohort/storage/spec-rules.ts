@@ -14,6 +14,8 @@ import { heldVolumesOf, guestConflict } from "../../../model/storage/guest.ts";
 import { allVolumeMountsOf, keepsData, keepsOwnData } from "../../../model/deployment/template.ts";
 import { withCurrentSets } from "../../../model/storage/config-set.ts";
 import { machineAccessOf } from "../../../model/permissions/machine-access.ts";
+import { dataBindsOf } from "../../../model/storage/replica-data.ts";
+import { withoutOrder } from "../../../model/deployment/stop-first.ts";
 
 /** A rollback would otherwise give a holder a user's template, which listings and quotas leave out. */
 export function holderChangeProblem({ spec }: Draft, declared: DeploymentSpec): Problem | undefined {
@@ -68,27 +70,27 @@ export function aroundCopies({ spec, rollout }: Draft, declared: DeploymentSpec)
 type Versions = Pick<Draft, "spec"> & { readonly rollout?: Rollout | undefined };
 
 /** Returns the spec after a rollback to `template`, with the settings that go with its volumes. */
-export function rolledBack(draft: Versions, template: ReplicaTemplate, resetsOrder = false): DeploymentSpec {
+export function rolledBack(
+  draft: Versions,
+  template: ReplicaTemplate,
+  { resetsOrder, tiesBinds }: { readonly resetsOrder?: true; readonly tiesBinds?: true } = {},
+): DeploymentSpec {
   const current = draft.spec.template;
   // An editor may have written the values of a version without host access.
   const gainsAccess = machineAccessOf(template).length > 0 && machineAccessOf(current).length === 0;
   const restored = withSettingsOf(draft, gainsAccess ? template : withCurrentSets(template, current));
   // `start-first` vouches only for the volumes that it was declared with.
   const gainsVolume = writtenVolumesOf(template).some((one) => !writtenVolumesOf(current).includes(one));
-  const spec = resetsOrder && gainsVolume ? withoutOrder(restored) : restored;
+  const gainsBind = dataBindsOf(template).some(
+    (one) => !dataBindsOf(current).some(({ source }) => source === one.source),
+  );
+  const spec = (resetsOrder && gainsVolume) || (tiesBinds && gainsBind) ? withoutOrder(restored) : restored;
   const { failover: _failover, ...withLease } = spec;
   return failoverConflict(spec) === undefined ? spec : withLease;
 }
 
 function writtenVolumesOf(template: ReplicaTemplate): readonly string[] {
   return allVolumeMountsOf(template).flatMap(({ volume, readOnly }) => (readOnly ? [] : volume));
-}
-
-function withoutOrder({
-  update: { order: _order, ...update } = {},
-  ...spec
-}: DeploymentSpec): DeploymentSpec {
-  return Object.keys(update).length === 0 ? spec : { ...spec, update };
 }
 
 function withSettingsOf({ spec, rollout }: Versions, template: ReplicaTemplate): DeploymentSpec {

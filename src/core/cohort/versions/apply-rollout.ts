@@ -23,7 +23,7 @@ type Versions = Pick<CohortState, "spec" | "rollout" | "job">;
 /** Rolls a failed version back to the last one that ran, unless `onFailure` or `protectsData` says otherwise. */
 export function applyFailed(
   draft: Draft,
-  { templateHash, cause, resetsOrder, protectsData }: Change<"failed">,
+  { templateHash, cause, protectsData, ...flags }: Change<"failed">,
 ): void {
   const { rollout, spec } = draft;
   const back = lastThatRan(rollout);
@@ -43,7 +43,7 @@ export function applyFailed(
     return;
   }
   const template = templateToReturnTo(draft, back, causeText("config-failed", { cause }));
-  changeSpec(draft, rolledBack(draft, template, resetsOrder), back.templateHash, { failure });
+  changeSpec(draft, rolledBack(draft, template, flags), back.templateHash, { failure });
   note(draft, {
     kind: "failed",
     cause: causeText("version-rolled-back", { version: failed, former: formatVersion(back), cause }),

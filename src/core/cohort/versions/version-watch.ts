@@ -44,7 +44,7 @@ export function watchVersion(step: LeaderStep, observations: Observations): Inst
         templateHash,
         cause: failure.cause,
         ...(protectsData && { protectsData }),
-        ...rollbackFlags(state),
+        ...rollbackFlags(state, step.fleet),
       });
     return undefined;
   }

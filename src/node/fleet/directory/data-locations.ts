@@ -105,6 +105,11 @@ export class DataLocations {
   }
 }
 
+/** Returns the ID of the record that lists the nodes on which a namespace's replicas have written to a host path. */
+export function folderIdOf(namespace: string, path: string): DeploymentId {
+  return `${namespace}:${path}`;
+}
+
 function refOf(deployment: DeploymentId): RecordRef<"data-places"> {
   return { kind: "data-places", key: sha256Hex(`data of ${deployment}`).slice(0, 32) };
 }

@@ -8,14 +8,13 @@ import type { PromiseTableSummary, TakenPort } from "../../../core/placement/pro
 import type { DeploymentId, NodeId, PromiseId } from "../../../model/ids.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import { runsOnce, type CohortRef, type PromiseTerms } from "../../../model/cohort/promise.ts";
-import { portNeedsOf, sharedVolumesOf, usesData } from "../../../model/deployment/template.ts";
+import { portNeedsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { admissible } from "./admission.ts";
 import type { Reservations } from "./reservations.ts";
 import { takenPorts } from "./offers.ts";
 import type { AwardPorts } from "../promise-table-ports.ts";
 import type { PortSpec } from "../../../model/deployment/spec.ts";
-import { isEverywhere } from "../../../model/scheduling/constraints.ts";
-import { dataBindsOf } from "../../../model/storage/replica-data.ts";
+import { registerBinds } from "./other-data.ts";
 
 /** Another module's conditions for new promises. */
 export interface AdmissionCheck {
@@ -103,8 +102,8 @@ export class Awards {
         return { kind: "admit", terms, cohort, wallMs: this.#ports.clock.wallMs() };
       });
     });
-    if (!isEverywhere(cohort.place))
-      for (const terms of added) if (admitted.has(terms.id)) this.#registerBindData(terms);
+    for (const terms of added)
+      if (admitted.has(terms.id)) registerBinds(this.#ports, this.#promiseTable.node, { terms, cohort });
     return promises.map(({ id }): Admission => {
       if (admitted.has(id)) return { promise: id };
       return { promise: id, refusal: refusals.get(id) ?? this.#lateRefusal(id) };
@@ -131,17 +130,6 @@ export class Awards {
       if (refusal !== undefined) refusals.set(terms.id, refusal);
     }
     return refusals;
-  }
-
-  /** Lets a later deployment of the same name find the machine with the files. Volumes register themselves. */
-  #registerBindData({ deployment, replica, template }: PromiseTerms): void {
-    if (template.oneOff !== undefined || usesData(template) || dataBindsOf(template).length === 0) return;
-    const { dataPlaces, clock } = this.#ports;
-    void dataPlaces.registerNewest(deployment, {
-      node: this.#promiseTable.node,
-      replica,
-      atMs: clock.wallMs(),
-    });
   }
 
   #lateRefusal(id: PromiseId): Refusal {

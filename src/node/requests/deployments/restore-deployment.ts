@@ -8,7 +8,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
-import { keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
+import { keepsData, keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
 import type { VolumeStore } from "../../../ports/volume-store.ts";
 import type { WriteResponse } from "../../../api/writes.ts";
@@ -70,7 +70,8 @@ async function registerSavedData(
   for (const volume of sharedVolumesOf(spec))
     if (first !== undefined && usesOf(volumeIdOf(volume)) === undefined)
       await volumeLocations.registerSaved(volume, first.node);
-  const own = (hasCopies || keepsOwnData(spec.template) ? dataNodes : []).filter(
+  const hasOwnData = hasCopies || keepsOwnData(spec.template) || !keepsData(spec.template);
+  const own = (hasOwnData ? dataNodes : []).filter(
     ({ replica }) => usesOf(deployment)?.some((use) => (use.replica ?? replica) === replica) !== true,
   );
   for (const saved of [...own, ...copies.map((copy) => ({ ...copy, isCopy: true as const }))]) {

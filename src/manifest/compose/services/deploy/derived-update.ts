@@ -95,8 +95,8 @@ function withOrder(
     (volume) => written.includes(volumeNameOf(volume)) || binds.includes(volume),
   );
   const singleWriter = writable.filter((volume) => !flags.has(volume));
-  // Several replicas write to their volumes at the same time anyway.
-  const isShared = textOf(order) === "start-first" && spec.replicas > 1;
+  // Several replicas write to their volumes at the same time anyway. A host folder would differ between machines.
+  const isShared = textOf(order) === "start-first" && spec.replicas > 1 && binds.length === 0;
   const isDatabase =
     !isShared && writable.length > 0 && databaseDirectoryOf(mainContainer(spec.template).image) !== undefined;
   const conflict =
