@@ -14,6 +14,8 @@ import { join } from "node:path";
 import { moveDirectory } from "./move-directory.ts";
 
 const hasOtherFileSystem = existsSync("/dev/shm") && statSync("/dev/shm").dev !== statSync(tmpdir()).dev;
+if (!hasOtherFileSystem)
+  console.warn("skipping the move between file systems: /dev/shm is not a separate one");
 const made: string[] = [];
 afterEach(() => made.splice(0).forEach((path) => rmSync(path, { recursive: true })));
 
