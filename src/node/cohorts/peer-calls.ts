@@ -3,8 +3,6 @@ import { asCause } from "../../model/causes/cause.ts";
 import { TransportError } from "../../ports/transport.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { jsonAs } from "../../wire/encoding/codec.ts";
-import { promiseViewsSchema } from "../../wire/views/deployments.ts";
 import type { PendingCall, CohortMember } from "./cohort-member.ts";
 import type { Peers } from "../peers/peers.ts";
 import { ackTimeoutMs } from "../../model/watch/route.ts";

@@ -241,6 +241,23 @@ function imageCopiesOf(is: ViewRules): Checked<ImageCopies> {
   });
 }
 
+function dataFieldsOf(is: ViewRules) {
+  return {
+    unnamedData: optional(
+      described(
+        v.array(text),
+        "The VOLUME paths at which the replicas keep files, and the spec has no mount.",
+      ),
+    ),
+    homes: optional(
+      described(
+        v.array(is.object({ replica: is.count, node: text, nodeName: text })),
+        "The node that has the data of each replica, including replicas that are not running.",
+      ),
+    ),
+  };
+}
+
 export function deploymentFieldsOf(is: ViewRules) {
   return {
     id: text,
@@ -261,18 +278,7 @@ export function deploymentFieldsOf(is: ViewRules) {
     ),
     epoch: is.count,
     replicas: v.array(replicaViewOf(is)),
-    unnamedData: optional(
-      described(
-        v.array(text),
-        "The VOLUME paths at which the replicas keep files, and the spec has no mount.",
-      ),
-    ),
-    homes: optional(
-      described(
-        v.array(is.object({ replica: is.count, node: text, nodeName: text })),
-        "The node that has the data of each replica, including replicas that are not running.",
-      ),
-    ),
+    ...dataFieldsOf(is),
     copies: optional(described(v.array(copiesViewOf(is)), "The copies of replicated volumes.")),
     imageCopies: optional(described(imageCopiesOf(is), "Absent if no copy is needed, and in a watch.")),
     unplaced: described(texts, "Why replicas cannot be scheduled, one line per reason."),

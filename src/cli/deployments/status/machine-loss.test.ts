@@ -36,7 +36,8 @@ const survives = "shop survives the loss of any one machine\n";
 
 test.each([
   ["mounts: [/etc/localtime:/etc/localtime:ro]", survives],
-  ["mounts: [/srv/app:/app]", "without n1, web may stop: Muster does not copy /srv/app"],
+  ["mounts: [/srv/app:/app]", "without n1, web stops: only that machine has the files in /srv/app"],
+  ["mounts: [/srv/app:/app:ro]", "without n1, web may stop: Muster does not copy /srv/app"],
   ["mounts: [/srv/app:/app, data:/data], place: { everywhere: true }", survives],
   ["ports: [{ container: 80, published: 80, direct: true }]", "remove `direct` in `ports` from web"],
   ["resources: { memory: 1Gi }", "without n1, web stops: no other machine has enough free capacity"],
