@@ -123,6 +123,19 @@ test("a folder needs no Docker, and an empty folder does not replace its volume"
   expect(readdirSync(folder).filter((name) => name.startsWith("."))).toEqual([]);
 });
 
+test("a folder is refused on another machine than the one on which the service wrote to it", async () => {
+  const on = (name: string) =>
+    withFolder.replace("image", `deploy: { placement: { constraints: [node.hostname==${name}] } }, image`);
+  for (const name of ["n1", "n2"]) {
+    const { run, stored } = project(`written-${name}`, on(name));
+    expect(await run("apply --wait")).toMatchObject({ code: 0 });
+    expect(await node.muster(`stop --all --wait -n written-${name}`)).toMatchObject({ code: 0 });
+    const { code, errors } = await run("volume import", "");
+    expect([code, (await stored()).length]).toEqual(name === "n1" ? [0, 1] : [1, 0]);
+    expect(errors.includes("run this command on n2")).toBe(name === "n2");
+  }
+});
+
 test("a folder with only .gitkeep does not replace its volume", async () => {
   const { folder, run } = project("gitkeep", withFolder);
   expect(await run("volume import", "")).toMatchObject({ code: 0 });

@@ -3,6 +3,7 @@ import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
 import { shellWord } from "../../../format/shell-quote.ts";
 import { relativePathHint } from "../../../manifest/compose/volumes/bind-sources.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { keptVolumesOf } from "../../../model/storage/volumes.ts";
@@ -18,6 +19,7 @@ import {
   findDirectories,
   folderLabel,
   refuseOtherFolders,
+  refuseOtherMachine,
   refuseRunningContainers,
   refuseRunningReplicas,
   refuseUnnamedVolumes,
@@ -55,6 +57,8 @@ export async function importProject(
   refuseOmissions(omissions, isPartial);
   const nodes = await client.nodes();
   const local = context.remote === undefined ? nodes.find(({ self }) => self)?.id : undefined;
+  if (local !== undefined)
+    refuseOtherMachine(directories, (await client.deployments(namespace)).filter(isKnown), local);
   const facts = { specs, nodes, local, stored: stored.nodes };
   const startsOf = (containers: readonly DockerContainer[]): string =>
     writersAmong(containers)

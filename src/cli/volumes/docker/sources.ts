@@ -8,6 +8,9 @@ import { volumeNameOf } from "../../../manifest/compose/volumes/mount-lists.ts";
 import { labelOf } from "../../../model/deployment/dns-label.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { mainContainer } from "../../../model/deployment/template.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { tyingBindsOf } from "../../../model/storage/replica-data.ts";
+import type { DeploymentView } from "../../../model/views.ts";
 import { composeLabels, copyAdvice, type DockerContainer, type DockerVolume } from "./docker.ts";
 import { hasData, hasEntries, type Project } from "./project.ts";
 
@@ -151,6 +154,24 @@ export function refuseRunningReplicas(
         `run muster stop --all --wait -n ${user.namespace} first`,
       );
   }
+}
+
+/** Each machine has its own folder at a path, and only the machine that ran the service has the data in it. */
+export function refuseOtherMachine(
+  directories: readonly Directory[],
+  views: readonly DeploymentView[],
+  local: NodeId,
+): void {
+  for (const { path, label } of directories)
+    for (const { namespace, name, spec, homes = [] } of views) {
+      const isBound = tyingBindsOf(spec).some(({ source }) => contains(path, source));
+      if (!isBound || homes.length === 0 || homes.some(({ node }) => node === local)) continue;
+      const machines = joined([...new Set(homes.map(({ nodeName }) => nodeName))]);
+      throw conflict(
+        `${namespace}/${name} has its data in ${label} on ${machines}, not on this machine; nothing was changed`,
+        `run this command on ${machines}; to import this machine's folder anyway, name the volume and the folder instead of -f`,
+      );
+    }
 }
 
 function writtenPathsOf({ template }: DeploymentSpec): readonly string[] {
