@@ -226,7 +226,7 @@ function nextOf({ cause, objects, edits, needs }: Risk, sourceOf: SourceOf): str
       return needs === undefined ? edit : `add a third machine, and ${edit}`;
     }
     case "host-data":
-      return `mount a volume with two copies instead, or see ${manualCommand("reference/volumes")}`;
+      return `move the files into a volume with two copies; ${manualCommand("reference/volumes")} has the steps`;
     case "image-data":
       return `mount a volume with two copies there, or see ${manualCommand("reference/volumes")}`;
     case "one-copy":

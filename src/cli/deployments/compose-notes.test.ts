@@ -28,8 +28,8 @@ async function notes(words: string): Promise<string> {
 test("stop and restart say that containers are replaced, and that a stopped service stays stopped", async () => {
   await project("web: { image: web }");
   await notes("apply --wait");
-  expect(await notes("restart web --wait")).toContain("files outside volumes are lost");
-  expect(await notes("stop --all --wait")).toContain("files outside volumes are lost");
+  expect(await notes("restart web --wait")).toContain("files outside volumes and bind mounts are lost");
+  expect(await notes("stop --all --wait")).toContain("files outside volumes and bind mounts are lost");
   for (const command of ["restart web", "restart --all"])
     expect(await notes(command)).toContain("shop/web is stopped, and a restart does not start it");
 });

@@ -98,7 +98,7 @@ async function checkRestart(
   if (flags.json === true) return;
   await printNotes(context, flags, [
     ...(hasRunningService(views)
-      ? ["a restart creates new containers, so files outside volumes are lost"]
+      ? ["a restart creates new containers, so files outside volumes and bind mounts are lost"]
       : []),
     ...views
       .filter(({ spec }) => isStopped(spec))

@@ -18,7 +18,7 @@ import { formatStoppedBackups } from "../../format/backup-advice.ts";
 import { printNotes } from "../volumes/snapshots/progress.ts";
 
 const startNote =
-  "a later start creates new containers, so files outside volumes are lost; muster apply starts the services with any edits of the file";
+  "a later start creates new containers, so files outside volumes and bind mounts are lost; muster apply starts the services with any edits of the file";
 
 export function registerStop(program: Program, context: CliContext): void {
   program

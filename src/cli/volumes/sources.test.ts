@@ -50,7 +50,9 @@ test.each([
   node = await createMemoryNode();
   await output("apply -f - --wait", mounting(before));
   for (const words of ["plan -f -", "apply -f - --wait"])
-    expect(await output(words, mounting(after))).toContain(`/d no longer has the files of ${source}`);
+    expect(await output(words, mounting(after))).toContain(
+      `/d no longer has the files of ${source}: they are kept, but not copied, and a new volume starts empty unless you have imported them`,
+    );
   expect(await output("apply -f -", mounting(after))).not.toContain("no longer has");
 });
 

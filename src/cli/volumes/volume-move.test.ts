@@ -138,3 +138,17 @@ test("a drain moves all movable data, names the rest, and skips a shared volume 
     await node.close();
   }
 });
+
+test("a drain that cannot move a host folder names the steps that turn it into a volume", async () => {
+  const node = await createMemoryNode({ nodes: 2 });
+  try {
+    const manifest = `{ name: db, image: web, mounts: ["${node.directory}:/data"] }`;
+    expect(await node.muster("apply -f - --wait", manifest)).toMatchObject({ code: 0 });
+    expect(await node.muster("node drain n1 --move-data")).toMatchObject({
+      code: 1,
+      errors: expect.stringContaining("next: see muster manual reference/volumes for the steps"),
+    });
+  } finally {
+    await node.close();
+  }
+});

@@ -173,7 +173,7 @@ export class Mover {
    * failed move does not block the others: the command fails at the end and lists all data that remains.
    */
   async moveAllOf({ node, name: nodeName }: { readonly node: string; readonly name: string }): Promise<void> {
-    const remainingData: { readonly message: string }[] = [];
+    const remainingData: { readonly message: string; readonly next?: string }[] = [];
     const tried = new Set<string>();
     const attempt = (work: Promise<void>): Promise<void> =>
       work.catch((error: unknown) => {
@@ -210,10 +210,11 @@ export class Mover {
       if (name === undefined && !tried.has(`${namespace}/${volume}`))
         await attempt(this.move({ namespace, volume, from: node }));
     if (remainingData.length === 0) return;
+    const steps = [...new Set(remainingData.map(({ next }) => next))];
     throw new CommandFailure({
       code: "failed",
       message: `${nodeName} is drained, but still has data: ${[...new Set(remainingData.map(({ message }) => message))].join("; ")}`,
-      next: "fix the cause and run the command again",
+      next: (steps.length === 1 ? steps[0] : undefined) ?? "fix the cause and run the command again",
     });
   }
 

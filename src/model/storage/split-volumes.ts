@@ -5,6 +5,7 @@
 import { deploymentName, type DeploymentSpec } from "../deployment/spec.ts";
 import { localVolumeMountsOf } from "../deployment/template.ts";
 import { replicasAtOnce } from "../jobs/job.ts";
+import { manualCommand } from "../problems/advice-text.ts";
 import type { Problem } from "../problems/problem.ts";
 import { dataBindsOf, failsOverWithData } from "./replica-data.ts";
 
@@ -24,7 +25,7 @@ export function splitProblem(spec: DeploymentSpec, before: Deployed | undefined)
     return {
       code: "conflict",
       message: `${deploymentName(spec)} cannot write to ${path} beside a replicated volume, because a failover would leave those files behind`,
-      next: "mount a volume instead of the host path, or make the mount read-only",
+      next: `make the mount read-only, or first move the files into a volume; ${manualCommand("reference/volumes")} has the steps`,
     };
   const { homes = [] } = before ?? {};
   const allowedOn = (volume: string): number =>

@@ -31,7 +31,7 @@ export function tiedDownNotes(
     const shared = isCompose ? composed?.downtimeAdvice.get(name) : manifestSharing(spec);
     return note(
       cause,
-      `to survive that machine, add \`:ro\` if it only reads, mount a tmpfs if the files are disposable, or mount a volume and add ${copies}`,
+      `to survive that machine, add \`:ro\` if it only reads, mount a tmpfs if the files are disposable, or move the files into a volume and add ${copies}`,
       shared && `or ${shared}`,
     );
   }

@@ -43,7 +43,7 @@ export function formatNote(key: Key, note: Note): string {
     case "volume-replaced":
       return `the files of volume ${note.volume} stay on ${note.wasRemote ? "the file server" : "their machine"}, and the replicas will no longer see them: copy them to the new volume first`;
     case "mount-replaced":
-      return `${note.target} no longer has the files of ${note.source}: they are kept, but not copied, and a new volume starts empty; to use them again, mount ${note.source} as before`;
+      return `${note.target} no longer has the files of ${note.source}: they are kept, but not copied, and a new volume starts empty unless you have imported them; to use them again, mount ${note.source} as before`;
     case "copies-removed":
       return "removing copies stops each replica once, while its data is copied into plain volumes; the data is then on one machine only";
     case "storage-grows":

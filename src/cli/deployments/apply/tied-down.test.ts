@@ -61,6 +61,15 @@ test.each([1, 2])(
   },
 );
 
+test("the advice for a host folder keeps its files, because a new volume would start empty", async () => {
+  const plan = await output("plan -n keep", compose(nas));
+  expect(plan).toContain("move the files into a volume and add `x-muster-copies: 2`");
+  expect(plan).toContain("move the files into a volume with two copies; muster manual reference/volumes");
+  expect(
+    await output("plan -n keep", "{name: db, image: web, copies: 2, mounts: [data:/data, /srv/a:/a]}"),
+  ).toContain("first move the files into a volume");
+});
+
 test("a service cannot write to a host folder beside a replicated volume", async () => {
   const file = (mode: string) =>
     `{name: db, image: web, copies: 2, mounts: [data:/data, /srv/dumps:/dumps${mode}]}`;
