@@ -134,6 +134,9 @@ test("a folder is refused on another machine than the one on which the service w
     expect([code, (await stored()).length]).toEqual(name === "n1" ? [0, 1] : [1, 0]);
     expect(errors.includes("run this command on n2")).toBe(name === "n2");
   }
+  const { folder, run } = project("written-n2", on("n2"));
+  await Bun.$`rm -r ${folder}/data`;
+  expect((await run("volume import", "")).errors).toContain("run this command on n2");
 });
 
 test("a folder with only .gitkeep does not replace its volume", async () => {

@@ -34,6 +34,10 @@ export async function importProject(
 ): Promise<void> {
   const { client, context, flags } = invocation;
   const { namespace, dockerProject, namedVolumes, specs } = project;
+  const nodes = await client.nodes();
+  const local = context.remote === undefined ? nodes.find(({ self }) => self)?.id : undefined;
+  if (local !== undefined)
+    refuseOtherMachine(project, (await client.deployments(namespace)).filter(isKnown), local);
   const docker = await Docker.open(context, { isRequired: namedVolumes.length > 0 });
   const state = { volumes: (await docker?.volumes()) ?? [], containers: (await docker?.containers()) ?? [] };
   const stored = await findStored(client, project);
@@ -55,10 +59,6 @@ export async function importProject(
   refuseRunningUsers(namespace, directories, running);
   const omissions = [...bindOmissionsOf(project), ...unlistedVolumesOf(project, state.volumes)];
   refuseOmissions(omissions, isPartial);
-  const nodes = await client.nodes();
-  const local = context.remote === undefined ? nodes.find(({ self }) => self)?.id : undefined;
-  if (local !== undefined)
-    refuseOtherMachine(directories, (await client.deployments(namespace)).filter(isKnown), local);
   const facts = { specs, nodes, local, stored: stored.nodes };
   const startsOf = (containers: readonly DockerContainer[]): string =>
     writersAmong(containers)

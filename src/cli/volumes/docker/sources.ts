@@ -158,17 +158,17 @@ export function refuseRunningReplicas(
 
 /** Each machine has its own folder at a path, and only the machine that ran the service has the data in it. */
 export function refuseOtherMachine(
-  directories: readonly Directory[],
+  { folders }: Project,
   views: readonly DeploymentView[],
   local: NodeId,
 ): void {
-  for (const { path, label } of directories)
+  for (const { path } of folders)
     for (const { namespace, name, spec, homes = [] } of views) {
       const isBound = tyingBindsOf(spec).some(({ source }) => contains(path, source));
       if (!isBound || homes.length === 0 || homes.some(({ node }) => node === local)) continue;
       const machines = joined([...new Set(homes.map(({ nodeName }) => nodeName))]);
       throw conflict(
-        `${namespace}/${name} has its data in ${label} on ${machines}, not on this machine; nothing was changed`,
+        `${namespace}/${name} has its data in ${folderLabel(path)} on ${machines}, not on this machine; nothing was changed`,
         `run this command on ${machines}; to import this machine's folder anyway, name the volume and the folder instead of -f`,
       );
     }
