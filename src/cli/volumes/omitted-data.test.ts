@@ -45,7 +45,7 @@ test("an export and an import need the name of the volume", async () => {
 test("a user of a shared replicated volume with a host path needs the name of that volume", async () => {
   await apply("held", [
     "{volume: media, copies: 2, storage: 64Mi}",
-    `{name: web, image: web, mounts: [${shared("media")}, /tmp:/data]}`,
+    `{name: web, image: web, mounts: [${shared("media")}, /tmp:/data], update: {order: start-first}}`,
   ]);
   await runAsSuggested((one) => `volume snapshot ${one}`, "held/web");
 });
