@@ -14,6 +14,7 @@ import { labOf, untilCurrent } from "../test/e2e/replicated-lab.ts";
 import { waitFor } from "../test/wait-for.ts";
 import { median } from "./node/measure.ts";
 import { formatSeries, verdict } from "./replicated-volumes/postgres.ts";
+import { volumeNameOf } from "../src/manifest/compose/volumes/mount-lists.ts";
 
 const { values } = parseArgs({
   options: { rounds: { type: "string" }, only: { type: "string" }, events: { type: "boolean" } },
@@ -59,8 +60,11 @@ async function measureStateless(): Promise<void> {
   for (const [index, leads] of alternating().entries()) {
     const name = `stateless${index}`;
     const [victim, other] = [`n${1 + (index % 3)}`, `n${1 + ((index + 1) % 3)}`];
-    const flags = [`--name=${name}`, `--prefer=node=${victim}`, `--volume=${notes}:/notes`, "--wait"];
-    await fleet.text(leads ? victim : other, "run", ...flags, fleet.image, "--", "sh", "-c", noteAndIdle);
+    const path = join(fleet.directory, "stateless.json");
+    const mounts = [{ bind: notes, target: "/notes", shared: true }];
+    const program = { image: fleet.image, command: ["sh", "-c", noteAndIdle], mounts };
+    writeFileSync(path, JSON.stringify({ name, ...program, place: { prefer: [`node=${victim}`] } }));
+    await fleet.text(leads ? victim : other, "apply", "-f", path, "--wait");
     const { machine } = defined(fleet.containers(name)[0], "a container");
     await measure("stateless", machine, [name], (lostMs) => untilNoted(1, lostMs));
     await deleteAll();
@@ -96,7 +100,14 @@ async function measureSharedVolume(): Promise<void> {
   };
   const uploads = { "x-muster-copies": 2, "x-muster-storage": "256Mi", "x-muster-failover": "fast" };
   const path = join(fleet.directory, "compose.yaml");
-  writeFileSync(path, JSON.stringify({ name: "default", services, volumes: { uploads } }));
+  writeFileSync(
+    path,
+    JSON.stringify({
+      name: "default",
+      services,
+      volumes: { uploads, [volumeNameOf(notes)]: { "x-muster-multi-writer": true } },
+    }),
+  );
   await fleet.text("n1", "apply", "-f", path, "--wait", "--timeout=5m");
   for (const leads of alternating()) {
     const primary = await placePrimary("volume--uploads", "uploads", leads);

@@ -162,7 +162,8 @@ function addContainer(
   add(fields, path, rest);
   for (const mount of container.mounts) add(fields, [...path, "mounts", mount.target], formatMount(mount));
   for (const mount of container.mounts) {
-    const { bare, memory, size, group, groupChange, create, bindType, bind, subpath } = writtenMount(mount);
+    const { bare, memory, size, group, groupChange, create, bindType, bind, subpath, shared } =
+      writtenMount(mount);
     add(fields, [...path, "mounts", mount.target], {
       bare,
       memory,
@@ -172,6 +173,7 @@ function addContainer(
       create,
       bindType,
       subpath: bind && subpath,
+      shared: bind && shared,
     });
     if (mount.kind !== "volume") continue;
     add(fields, [...path, "mounts", mount.target, "from"], isHeld(mount) ? undefined : mount.from);

@@ -185,7 +185,12 @@ function shortMount(mount: Mount): Written {
           mount.snapshot ??
           mount.remote) !== undefined
       : mount.kind === "bind" &&
-        (mount.propagation ?? mount.subpath ?? mount.create ?? mount.bindType ?? mount.group) !== undefined;
+        (mount.propagation ??
+          mount.subpath ??
+          mount.create ??
+          mount.bindType ??
+          mount.shared ??
+          mount.group) !== undefined;
   if (isLong || target.includes(":") || (mount.kind === "bind" && mount.source.includes(":")))
     return writtenMount(mount);
   if (mount.kind === "tmpfs" && mount.exec === true) return writtenMount(mount);

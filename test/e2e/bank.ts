@@ -79,7 +79,7 @@ export class Bank {
     await pushExampleImages(fleet, { "databases:1": databaseImage(databases) });
     await bank.#apply({ name: "db", ...fields }, (name) => ({
       command: ["sh", "-c", writer, name, checkpoints[name]],
-      mounts: [`${name}:/data`, `${bank.#notes}:/notes`],
+      mounts: [`${name}:/data`, { bind: bank.#notes, target: "/notes", shared: true }],
       stopSignal: name === "postgresql" ? "SIGINT" : "SIGTERM",
       // The default seccomp profile denies io_uring.
       allSystemCalls: name === "mariadb",

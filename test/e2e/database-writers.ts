@@ -62,13 +62,13 @@ export class DatabaseWriters {
     return writers;
   }
 
-  /** Writes the manifest with additional fields, and returns its path. */
-  manifest(fields: Readonly<Record<string, unknown>>): string {
+  /** Writes the manifest with additional fields, and returns its path. The last release has no shared bind mounts. */
+  manifest(fields: Readonly<Record<string, unknown>>, { shared } = { shared: true }): string {
     const containers = this.#databases.map((name) => ({
       name,
       image: `${registryHost}/databases:1`,
       command: ["sh", "-c", script, name, wallClockMs[name]],
-      mounts: [`${name}:/data`, `${this.#notes}:/notes`],
+      mounts: [`${name}:/data`, { bind: this.#notes, target: "/notes", shared }],
       stopSignal: name === "postgresql" ? "SIGINT" : "SIGTERM",
     }));
     const path = join(this.#fleet.directory, "db.json");

@@ -36,30 +36,27 @@ describe.skipIf(!isLong || !canReplicate("a failover's effect on an application"
     const notePath = (name = ""): string => join(fleet.directory, "notes", name);
     const lines = (name: string): readonly string[] =>
       readFileSync(notePath(name), "utf8").split("\n").slice(0, -1);
-    const run = (name: string, script: string, ...flags: readonly string[]): Promise<string> =>
-      fleet.text(
-        ...(["n1", "run", `--name=${name}`, "--wait", `--volume=${notePath()}:/notes`] as const),
-        ...[...flags, fleet.image, "--", "sh", "-c", script],
+    const run = (name: string, script: string, fields: object, ...volumes: string[]): Promise<string> => {
+      const mounts = [...volumes, { bind: notePath(), target: "/notes", shared: true }];
+      const path = join(fleet.directory, `${name}.json`);
+      writeFileSync(
+        path,
+        JSON.stringify({ name, image: fleet.image, command: ["sh", "-c", script], mounts, ...fields }),
       );
+      return fleet.text("n1", "apply", "-f", path, "--wait");
+    };
 
     beforeAll(async () => {
       fleet = await Fleet.up("rcli", 3, { flags: ["--lossy-disks"], productionTimers: false });
       mkdirSync(notePath());
       for (const name of ["uploads", "client"]) writeFileSync(notePath(name), "");
-      await run(
-        "db",
-        server,
-        "--volume=data:/data",
-        "--copies=2",
-        "--storage=128Mi",
-        `--failover=${failover}`,
-      );
+      await run("db", server, { copies: 2, storage: "128Mi", failover }, "data:/data");
       const { primary } = await untilCurrent(fleet);
       survivor = defined(
         fleet.machines.find((one) => one !== primary),
         "another machine",
       );
-      await run("client", client, `--constraint=node=${survivor}`);
+      await run("client", client, { place: { on: [`node=${survivor}`] } });
       await waitFor("the client is connected", () => lines("client").length > 0);
       writeFileSync(notePath("start"), "");
       await waitFor("60 files are uploaded", () => lines("uploads").length >= 60);

@@ -92,7 +92,7 @@ describe.skipIf(isSkipped)(`a replicated PostgreSQL of ${baseRelease.version}`, 
     lab = labOf(fleet);
     writers = await DatabaseWriters.prepare(fleet, ["postgresql"]);
     const place = { on: [`node!=${witness}`] };
-    const manifest = writers.manifest({ copies: 2, storage: `${storageMiB}Mi`, place });
+    const manifest = writers.manifest({ copies: 2, storage: `${storageMiB}Mi`, place }, { shared: false });
     await mustRun([release, "apply", "-f", manifest, "--wait", "--timeout=5m"], fleet.environment(witness));
     await writers.untilWritten();
     ({ secondary: first, primary: last } = await untilCurrent(fleet));

@@ -44,7 +44,7 @@ export class WrittenDatabase {
     await pushExampleImages(fleet, { "db:1": image });
     const manifest = join(fleet.directory, "db.json");
     const env = { PAGES: Math.ceil((options.megabytes * 1e6) / 4096), PAUSE_US: options.pauseMs * 1_000 };
-    const mounts = ["data:/data", `${database.#notes}:/notes`];
+    const mounts = ["data:/data", { bind: database.#notes, target: "/notes", shared: true }];
     const place = { prefer: ["node=n1"] };
     writeFileSync(
       manifest,

@@ -144,7 +144,7 @@ test("--keep refuses an incomplete copy", async () => {
 });
 
 test("a viewer sees no file names, and an editor cannot choose a copy of a deployment with host access", async () => {
-  await start("data:/data, /etc:/host");
+  await start("data:/data, /etc:/host:ro");
   await findDifference();
   const [viewer, editor] = [
     userAt(node, { name: "vic", role: "viewer" }),

@@ -247,7 +247,7 @@ const longMount = v.pipe(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
         meaning:
-          "Shares the volume within the namespace. All deployments that mount it as `shared` see the same files and run on the volume's node. A volume document with `copies: 2` replicates the volume.",
+          "Shares the volume within the namespace. All deployments that mount it as `shared` see the same files and run on the volume's node. A volume document with `copies: 2` replicates the volume. With `bind`, declares that all machines mount the same storage at that path, so the replica may change machines.",
         example: "true",
       }),
       "false",
@@ -316,7 +316,8 @@ const longMount = v.pipe(
       }),
     ))
       addIssue({ message: `has ${name}, which applies only to volumes` });
-    if (kinds.length > 0) addIssue({ message: `has ${kinds[0]}, which applies only to volumes` });
+    const [kind] = kinds.filter((one) => one !== "shared" || bind === undefined);
+    if (kind !== undefined) addIssue({ message: `has ${kind}, which applies only to volumes` });
     if (snapshot !== undefined) return snapshotMount(snapshot, target, readOnly);
     if (configSet !== undefined)
       return { kind: "configSet", name: configSet, target, ...omitUndefined({ subpath, group }) };
@@ -335,7 +336,7 @@ const longMount = v.pipe(
         source: bind,
         target,
         readOnly,
-        ...omitUndefined({ propagation, subpath, create, bindType }),
+        ...omitUndefined({ propagation, subpath, create, bindType, shared: shared || undefined }),
         ...ownership,
       };
     if (readOnly) addIssue({ message: "is a tmpfs, which cannot be read-only: leave readOnly out" });
@@ -513,6 +514,7 @@ export function writtenMount(mount: Mount): { readonly [key: string]: Written } 
         subpath: mount.subpath,
         create: mount.create,
         bindType: mount.bindType,
+        shared: mount.shared && "true",
       }),
       ...ownership,
     };

@@ -9,7 +9,7 @@ import { editOf } from "./edits.ts";
 import { candidatesOf, distinct, hasDevices, neededDevices, runningOn, suitableNodes } from "./machines.ts";
 import type { FleetFacts, Risk, Subject } from "./risk.ts";
 import { isCdiName } from "../container/cdi.ts";
-import { hasLocalData, tyingBindsOf } from "../storage/replica-data.ts";
+import { dataBindsOf, hasLocalData, tyingBindsOf } from "../storage/replica-data.ts";
 
 /** Every machine is assumed to have these paths. Nodes do not report which other paths they have. */
 const commonPaths = [
@@ -68,8 +68,10 @@ function hostRisks(subject: Subject): readonly Risk[] {
   const isSpecific = (path: string): boolean =>
     path !== "/" && path !== "/dev" && !commonPaths.some((common) => isWithin(path, common));
   const isDevice = (path: string): boolean => isWithin(path, "/dev");
-  const tying = tyingBindsOf(spec).map(({ source }) => source);
-  const bound = boundPathsOf(spec.template).filter((path) => isSpecific(path) && !tying.includes(path));
+  // A path with data is a certain risk, or else the user has declared that all machines share it.
+  const declared = dataBindsOf(spec.template).filter(({ shared }) => shared);
+  const known = [...tyingBindsOf(spec), ...declared].map(({ source }) => source);
+  const bound = boundPathsOf(spec.template).filter((path) => isSpecific(path) && !known.includes(path));
   const { initContainers, containers } = spec.template;
   const devices = [...initContainers, ...containers]
     .flatMap((container) => container.devices ?? [])

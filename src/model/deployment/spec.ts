@@ -168,6 +168,8 @@ export type Mount =
       readonly create?: "directory" | "file";
       /** The container does not start if the source is another type of file. */
       readonly bindType?: BindType;
+      /** All machines that have the source mount the same storage there, so it ties no replica to a node. */
+      readonly shared?: true;
     })
   /**
    * A tmpfs, which counts towards the container's memory. Size 0 means the kernel's default of half the

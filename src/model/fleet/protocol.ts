@@ -34,15 +34,20 @@ export interface Addition {
 }
 
 /**
- * The spec fields, field values and log entries that some supported release lacks. For example:
- *
- *     { since: 7, template: ({ containers }) => containers.some((one) => one.newField !== undefined) },
- *     { since: 7, change: ({ kind }) => kind === "new-entry" },
+ * The spec fields, field values and log entries that some supported release lacks.
  *
  * Agents and leaders refuse an addition until all nodes support it. A node that joins later without the version
  * gets neither a replica nor a vote of such a deployment. Delete a row once `oldestProtocol` reaches its version.
  */
-export const additions: Addition[] = [];
+export const additions: Addition[] = [
+  {
+    since: 7,
+    template: ({ initContainers, containers }) =>
+      [...initContainers, ...containers].some(({ mounts }) =>
+        mounts.some((one) => one.kind === "bind" && one.shared),
+      ),
+  },
+];
 
 /**
  * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at

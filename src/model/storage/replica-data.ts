@@ -66,6 +66,11 @@ export function dataBindsOf({
     });
 }
 
+/** Like `dataBindsOf`, without the mounts of storage that all machines share. */
+export function localBindsOf(template: ReplicaTemplate): readonly BindMount[] {
+  return dataBindsOf(template).filter(({ shared }) => shared !== true);
+}
+
 /** Returns whether the replica has replicated volumes, and so follows them to another machine. */
 export function failsOverWithData(template: ReplicaTemplate): boolean {
   return template.copies !== undefined || isGuest(template);
@@ -77,7 +82,7 @@ export function failsOverWithData(template: ReplicaTemplate): boolean {
  */
 export function tyingBindsOf({ template, update, place }: DataFields): readonly BindMount[] {
   const isFree = update?.order === "start-first" || place?.everywhere === true || failsOverWithData(template);
-  return isFree ? [] : dataBindsOf(template);
+  return isFree ? [] : localBindsOf(template);
 }
 
 /** Returns whether all replicas run on one machine, so that they see the same files in their bind mounts. */

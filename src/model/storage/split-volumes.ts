@@ -7,7 +7,7 @@ import { localVolumeMountsOf } from "../deployment/template.ts";
 import { replicasAtOnce } from "../jobs/job.ts";
 import { manualCommand } from "../problems/advice-text.ts";
 import type { Problem } from "../problems/problem.ts";
-import { dataBindsOf, failsOverWithData } from "./replica-data.ts";
+import { localBindsOf, failsOverWithData } from "./replica-data.ts";
 
 /** A cohort's state or a deployment's view. */
 interface Deployed {
@@ -25,7 +25,7 @@ export function splitProblem(spec: DeploymentSpec, before: Deployed | undefined)
     return {
       code: "conflict",
       message: `${deploymentName(spec)} cannot write to ${path} beside a replicated volume, because a failover would leave those files behind`,
-      next: `make the mount read-only, or first move the files into a volume; ${manualCommand("reference/volumes")} has the steps`,
+      next: `make the mount read-only, declare it shared if all machines mount that storage, or first move the files into a volume; ${manualCommand("reference/volumes")} has the steps`,
     };
   const { homes = [] } = before ?? {};
   const allowedOn = (volume: string): number =>
@@ -52,7 +52,7 @@ export function splitVolumesOf(spec: DeploymentSpec): readonly string[] {
 function bindsLeftBehind(spec: DeploymentSpec | undefined): readonly string[] {
   if (spec === undefined || (spec.job ?? spec.template.oneOff) !== undefined) return [];
   const isSplit = failsOverWithData(spec.template) && spec.update?.order !== "start-first";
-  return isSplit ? dataBindsOf(spec.template).map(({ source }) => source) : [];
+  return isSplit ? localBindsOf(spec.template).map(({ source }) => source) : [];
 }
 
 function plainVolumesOf({ template }: DeploymentSpec): readonly string[] {

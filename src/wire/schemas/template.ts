@@ -261,6 +261,7 @@ function mountOf(is: TemplateRules): Checked<ContainerTemplate["mounts"][number]
       subpath: optional(is.subpath),
       create: optional(is.choice(["directory", "file"])),
       bindType: optional(is.choice(bindTypes)),
+      shared: optional(is.mark),
       ...ownership,
     }),
     is.object({

@@ -4,7 +4,6 @@
  */
 import { joined } from "../../../format/counting.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { keepsData } from "../../../model/deployment/template.ts";
 import { failsOverWithData, tyingBindsOf } from "../../../model/storage/replica-data.ts";
 import type { Declared } from "../../declared.ts";
 import type { Note } from "../../note.ts";
@@ -26,9 +25,11 @@ export function tiedDownNotes(
   if (binds.length > 0 && (before === undefined || tyingBindsOf(before).length === 0)) {
     const cause = `it writes to ${joined([...new Set(binds.map(({ source }) => source))])}`;
     if (resolved?.workloads.has(name) === true) return note(cause, "to survive that machine, use a claim");
+    const shared = isCompose
+      ? composed?.downtimeAdvice.get(name)
+      : "add `shared: true` to the mount, provided that all machines share the folder";
     if (spec.job !== undefined)
-      return note(cause, "to survive that machine, mount an NFS or SMB volume instead");
-    const shared = isCompose ? composed?.downtimeAdvice.get(name) : manifestSharing(spec);
+      return note(cause, `to survive that machine, ${shared ?? "mount an NFS or SMB volume instead"}`);
     return note(
       cause,
       `to survive that machine, add \`:ro\` if it only reads, mount a tmpfs if the files are disposable, or move the files into a volume and add ${copies}`,
@@ -42,10 +43,4 @@ export function tiedDownNotes(
     `it keeps files in ${joined(targets)}`,
     `to survive that machine, add ${copies}, or \`${disposableLine(spec, targets, isCompose)}\` if the files are disposable`,
   );
-}
-
-function manifestSharing({ template }: DeploymentSpec): string | undefined {
-  return keepsData(template)
-    ? undefined
-    : "add `update: {order: start-first}`, provided that all machines share the folder";
 }

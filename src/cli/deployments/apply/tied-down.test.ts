@@ -29,9 +29,9 @@ test.each([
     "{name: app, image: redis, mounts: [{volume: cache-data, target: /data, cache: true}]}",
   ],
   [
-    "`update: {order: start-first}`",
+    "`shared: true`",
     "{name: app, image: web, mounts: [/mnt/nas:/data]}",
-    "{name: app, image: web, mounts: [/mnt/nas:/data], update: {order: start-first}}",
+    "{name: app, image: web, mounts: [{bind: /mnt/nas, target: /data, shared: true}]}",
   ],
 ])("plan names %s, which frees the service", async (line, tied, freed) => {
   const before = await output("plan -n shop", tied);
@@ -78,6 +78,22 @@ test("a service cannot write to a host folder beside a replicated volume", async
     errors: expect.stringContaining("cannot write to /srv/dumps beside a replicated volume"),
   });
   expect(await node.muster("apply -n both -f -", file(":ro"))).toMatchObject({ code: 0 });
+});
+
+test.each([
+  [
+    "a manifest",
+    "{name: db, image: web, copies: 2, mounts: [data:/data, {bind: /mnt/nas, target: /nas, shared: true}]}",
+  ],
+  [
+    "Compose",
+    compose(
+      "image: web, x-muster-copies: 2, volumes: [/own, /mnt/nas:/nas]",
+      "volumes: {mnt-nas: {x-muster-multi-writer: true}}",
+    ),
+  ],
+])("shared storage may stand beside a replicated volume in %s", async (_format, file) => {
+  expect(await output("plan -n beside", file)).toContain("survives");
 });
 
 test("copies are refused if neither the file nor the image has a volume", async () => {

@@ -6,7 +6,7 @@ import type { PromiseEntry } from "../../../core/supervisor/promises/records.ts"
 import { usesData } from "../../../model/deployment/template.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
-import { dataBindsOf } from "../../../model/storage/replica-data.ts";
+import { localBindsOf } from "../../../model/storage/replica-data.ts";
 import { folderIdOf } from "../../fleet/directory/data-locations.ts";
 import type { AwardPorts } from "../promise-table-ports.ts";
 
@@ -31,6 +31,6 @@ export function registerStored({ dataPlaces }: AwardPorts, node: NodeId, entry: 
 function recordsOf({ terms, cohort }: Replica, hasUnnamedData: boolean): readonly string[] {
   const { deployment, namespace, template } = terms;
   if (template.oneOff !== undefined || isEverywhere(cohort.place)) return [];
-  const folders = dataBindsOf(template).map(({ source }) => folderIdOf(namespace, source));
+  const folders = localBindsOf(template).map(({ source }) => folderIdOf(namespace, source));
   return (hasUnnamedData || folders.length > 0) && !usesData(template) ? [deployment, ...folders] : folders;
 }

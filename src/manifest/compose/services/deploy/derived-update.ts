@@ -5,7 +5,7 @@
  * A web server beside its worker also looks like a database beside its backup service. Only the volume's
  * `x-muster-multi-writer` therefore lets a single replica overlap with its successor on a writable volume.
  */
-import { deploymentName, type DeploymentSpec } from "../../../../model/deployment/spec.ts";
+import { deploymentName, type DeploymentSpec, type Mount } from "../../../../model/deployment/spec.ts";
 import { allVolumeMountsOf, mainContainer } from "../../../../model/deployment/template.ts";
 import { canonicalUpdate, orderConflict } from "../../../schemas/update-schema.ts";
 import { expectFlag } from "../../files/expect.ts";
@@ -19,6 +19,7 @@ import { readyWithinMsOf } from "../health.ts";
 import type { ServiceContext } from "../service-context.ts";
 import { isAwaitedToEnd } from "./awaited-job.ts";
 import { dataBindsOf } from "../../../../model/storage/replica-data.ts";
+import { canonicalTemplate } from "../../../tables/spec-fields.ts";
 
 /** The `x-muster-multi-writer: true` of each volume that has it, by the volume's name in the file. */
 type MultiWriterFlags = ReadonlyMap<string, Tree>;
@@ -31,9 +32,10 @@ export function withDerivedUpdates(
   const flags = multiWriterFlagsOf(context);
   const all = [...specs.values()];
   return new Map(
-    [...specs].map(([name, spec]) => {
+    [...specs].map(([name, written]) => {
       const service = context.project.services.get(name)?.value;
-      if (service?.kind !== "map") return [name, spec];
+      if (service?.kind !== "map") return [name, written];
+      const spec = withSharedBinds(written, service, flags);
       const readyWithinMs = readyWithinMsOf(service, mainContainer(spec.template).probes, context.report);
       if (spec.job !== undefined || isAwaitedToEnd(spec, all))
         return [name, withJobOrder(spec, service, context)];
@@ -85,7 +87,7 @@ function withOrder(
   const folders = allVolumeMountsOf(spec.template)
     .filter(({ bare }) => bare)
     .map(({ volume }) => flagKeyOf(volume));
-  const binds = bindNamesOf(spec, service).map(flagKeyOf);
+  const binds = [...bindNamesOf(spec, service).values()].map(flagKeyOf);
   const volumes = [...new Set([...namedVolumesIn(service), ...folders, ...binds])];
   const candidate = { ...spec, ...canonicalUpdate({ ...spec.update, order: "start-first" }) };
   const written = allVolumeMountsOf(spec.template).flatMap(({ readOnly, volume }) =>
@@ -122,8 +124,20 @@ function withOrder(
   return spec;
 }
 
+/** Marks the host paths that have the flag as storage that all machines share. */
+function withSharedBinds(spec: DeploymentSpec, service: MapTree, flags: MultiWriterFlags): DeploymentSpec {
+  const [names, flagged] = [bindNamesOf(spec, service), new Set(flags.keys().map(volumeNameOf))];
+  const isShared = (mount: Mount): boolean => flagged.has(names.get(mount) ?? "");
+  if (!names.keys().some(isShared)) return spec;
+  const containers = spec.template.containers.map((container) => ({
+    ...container,
+    mounts: container.mounts.map((mount) => (isShared(mount) ? { ...mount, shared: true as const } : mount)),
+  }));
+  return { ...spec, template: canonicalTemplate({ ...spec.template, containers }) };
+}
+
 /** Returns a volume name for each bind mount with data, from its source as the file has it. */
-function bindNamesOf({ template }: DeploymentSpec, service: MapTree): readonly string[] {
+function bindNamesOf({ template }: DeploymentSpec, service: MapTree): ReadonlyMap<Mount, string> {
   const list = memberOf(service, "volumes");
   const sources = new Map(
     (list?.kind === "list" ? list.items : []).map((item) => {
@@ -132,7 +146,9 @@ function bindNamesOf({ template }: DeploymentSpec, service: MapTree): readonly s
       return [target?.replace(/\/+$/, ""), source];
     }),
   );
-  return dataBindsOf(template).map(({ source, target }) => volumeNameOf(sources.get(target) ?? source));
+  return new Map(
+    dataBindsOf(template).map((one) => [one, volumeNameOf(sources.get(one.target) ?? one.source)]),
+  );
 }
 
 function multiWriterAdvice(volumes: readonly string[], hasBinds: boolean): string {
