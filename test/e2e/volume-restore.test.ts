@@ -74,7 +74,7 @@ describe.skipIf(!canRun("volume restores", [...missingTools(), "restic", rclone]
     const read = ["run", "--rm", "--name=yesterday", "-v", "data:/data", fleet.image, "cat", "/data/table"];
     expect(await fleet.text("n1", ...read)).toBe("first\n");
     await muster("volume backup records");
-    expect(await muster("volume clone --all restore restored --backup latest")).toContain(
+    expect(await muster("volume clone --all restore restored --backup latest --partial")).toContain(
       "restored/records on",
     );
     const staged = ["run", "--rm", "-n", "restored", "--name=records", "-v", "data:/data", fleet.image];
