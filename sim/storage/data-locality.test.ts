@@ -140,7 +140,7 @@ test("a replica waits for the node that has its data, and so does a new deployme
 test("a replica runs on the node that has its bind mount source, and waits for that node", async () => {
   const fleet = new Fleet();
   const { world } = fleet;
-  const folder = { kind: "bind", source: "/srv/app", target: "/data", readOnly: false } as const;
+  const folder = { kind: "bind", source: "/srv/app", target: "/data", readOnly: true } as const;
   const mounting = { ...spec, template: singleContainer({ image: "web", mounts: [folder] }) };
   try {
     await world.boot();

@@ -14,7 +14,7 @@ import { formatPlace } from "../../manifest/manifest.ts";
 import { deploymentName, type ContainerTemplate, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { imagesOf } from "../../model/deployment/template.ts";
 import { distinctPins, tagsToResolve } from "../../model/images/pin.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import { withoutControlChars } from "../../model/sanitize.ts";
 import { shortList } from "../../model/short-list.ts";
 import { withoutEmbeddedConfigs } from "../../model/storage/config.ts";
@@ -24,6 +24,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { readFiles } from "./apply/file-flags.ts";
 import { refuseOtherSelection } from "./apply/file-selection.ts";
 import { folderApplication } from "./folder-project.ts";
+import type { DeploymentKey } from "../../api/deployments.ts";
 
 const fieldsMax = 3;
 const otherFiles =
@@ -189,4 +190,13 @@ async function refuseMissingImages(
     message: `the Compose project in this folder gives ${deploymentName(view)} the image ${missing.image}, which is not available: ${missing.message}`,
     next: `push or load the image, or build and deploy it with muster apply ${view.name} --build -n ${view.namespace}`,
   });
+}
+
+/** Reads a deployment only in a project's folder. If the read fails, the command's own request reports why. */
+export async function viewInProject(
+  context: CliContext,
+  client: MusterClient,
+  key: DeploymentKey,
+): Promise<DeploymentView | undefined> {
+  return folderApplication(context) === undefined ? undefined : client.inspect(key).catch(ignoreRefusal);
 }

@@ -7,7 +7,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import { listedNamespace } from "./folder-project.ts";
-import { refuseEditedJob } from "./project-edits.ts";
+import { refuseEditedJob, viewInProject } from "./project-edits.ts";
 import { noteUnknown } from "./status/incomplete-list-note.ts";
 import { formatAge, formatRunTime } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -66,7 +66,8 @@ export function registerRuns(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const key = deploymentTarget(name, flags.namespace);
-      await refuseEditedJob(context, client, await client.inspect(key));
+      const view = await viewInProject(context, client, key);
+      if (view !== undefined) await refuseEditedJob(context, client, view);
       const response = await client.beginRun(key);
       const number = defined(response.run, "the number of the run");
       const about = `${deploymentName(key)}: run ${number}`;

@@ -5,11 +5,9 @@ import { flag } from "../terminal/flags.ts";
 import { connect, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
-import { refuseEditedFiles } from "./project-edits.ts";
+import { refuseEditedFiles, viewInProject } from "./project-edits.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
-import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { showWrites, waitTimeoutMsDefault } from "./writes.ts";
-import { folderApplication } from "./folder-project.ts";
 
 export function registerScale(program: Program, context: CliContext): void {
   program
@@ -23,8 +21,7 @@ export function registerScale(program: Program, context: CliContext): void {
       const client = connect(flags, context);
       const key = deploymentTarget(name, flags.namespace);
       // This is Compose's `start`, which uses edited files.
-      const mayBeEdited = replicas > 0 && folderApplication(context) !== undefined;
-      const view = mayBeEdited ? await client.inspect(key).catch(ignoreRefusal) : undefined;
+      const view = replicas === 0 ? undefined : await viewInProject(context, client, key);
       if (view !== undefined && isStopped(view.spec)) await refuseEditedFiles(context, client, [view]);
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
       const response = await client.scale(key, replicas);
