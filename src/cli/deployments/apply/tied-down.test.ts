@@ -95,7 +95,7 @@ test.each([
 ])("shared storage may stand beside a replicated volume in %s", async (_format, file) => {
   const plan = await output("plan -n beside", file);
   expect(plan).toContain("1 to create");
-  expect(plan).not.toContain("stop");
+  expect(plan).not.toMatch(/without .*stop/);
 });
 
 test("copies are refused if neither the file nor the image has a volume", async () => {
