@@ -63,6 +63,11 @@ export interface ForgottenView {
   readonly notes?: readonly string[];
 }
 
+/** The machines that are confirmed to be off, by name. */
+export interface OffView {
+  readonly off: readonly { readonly id: string; readonly name: string }[];
+}
+
 /** The scope `view` lists only the members that the responding node knows, and costs no query. */
 export type NodesQuery = NodeSelection & { readonly scope?: "fleet" | "view" };
 export type NodesPage = Page & { readonly nodes: readonly NodeView[] };
@@ -82,6 +87,11 @@ export interface FleetApi {
   status(): StatusView;
   /** Returns whether this node reaches at most half of its fleet, so that it may miss the others' changes. */
   isInMinority(): boolean;
+  /**
+   * Confirms that the machines that are lost now are off. They then no longer count towards the fleet's size,
+   * until one of them returns.
+   */
+  confirmOff(client?: WaitingClient): Promise<Outcome<OffView, Problem>>;
   /** Returns this node's metrics. */
   metrics(): Promise<readonly MetricFamily[]>;
   /** Returns the scrape targets of the whole fleet: the nodes and replicas that serve metrics. */

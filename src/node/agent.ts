@@ -126,6 +126,7 @@ export class Agent implements NodeApi {
     modules.runtimes.refresh();
     await modules.resourceMonitor.start();
     await modules.ports.witnessList.load();
+    await modules.ports.offNodes.load();
     await modules.reservations.load();
     const handlers: TransportHandlers = {
       datagram: (from, payload) => this.#receiveDatagram(from, payload),
@@ -195,6 +196,7 @@ export class Agent implements NodeApi {
     modules.reachability.close();
     modules.routing?.close();
     modules.ports.witnessList.close();
+    modules.ports.offNodes.close();
     modules.membership.close();
     await modules.turn.close();
     await modules.transport.close();
@@ -251,6 +253,11 @@ export class Agent implements NodeApi {
 
   get discovery(): Discovery {
     return this.#modules.ports.discovery;
+  }
+
+  /** Returns the fleet as this node's cohorts see it. */
+  fleetSnapshot(): ReturnType<Modules["fleetSnapshot"]> {
+    return this.#modules.fleetSnapshot();
   }
 
   /** The cohorts that this node is a member of. */

@@ -82,6 +82,8 @@ import type { MetricFamily } from "../model/usage/metric.ts";
 import { imagesOfPrunedDeployments } from "./documents/release-images.ts";
 import { reserveForLeader } from "./cohorts/reserve-stop.ts";
 import type { WitnessList } from "./fleet/witnesses/witness-list.ts";
+import type { OffNodes } from "./fleet/lost-nodes/off-nodes.ts";
+import type { Reach } from "./fleet/lost-nodes/reach.ts";
 import { SecretKeys } from "./fleet/trust/secret-keys.ts";
 
 /** Callbacks from the modules to the agent. */
@@ -96,7 +98,12 @@ export interface ModuleEvents {
 
 export class Modules {
   /** The ports, wrapped for metrics, and the way to find members, which most modules need. */
-  readonly ports: AgentPorts & { readonly discovery: Discovery; readonly witnessList: WitnessList };
+  readonly ports: AgentPorts & {
+    readonly discovery: Discovery;
+    readonly witnessList: WitnessList;
+    readonly offNodes: OffNodes;
+    readonly reach: () => Reach;
+  };
   readonly condition: OwnCondition;
   readonly runtimes: OwnRuntimes;
   readonly turn: Turn;
@@ -157,11 +164,11 @@ export class Modules {
     this.turn = new Turn({ ...metered, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(metered.entropy.bytes(4).slice().buffer).getUint32(0);
     const opened = openFleet(metered, options, seed);
-    const { peers, discovery, transport, membership, witnessList } = opened;
+    const { peers, discovery, transport, membership, witnessList, offNodes, reach } = opened;
     [this.membership, this.peers, this.transport] = [membership, peers, opened.relayTransport];
     this.routing = opened.routing;
     this.reachability = opened.reachability;
-    const ports = (this.ports = { ...metered, discovery, transport, witnessList });
+    const ports = (this.ports = { ...metered, discovery, transport, witnessList, offNodes, reach });
     const view = this.#createView();
     const policy = createSpreadPolicy(createRng(seed()));
     const fleet = (): Members => this.fleetSnapshot();
@@ -256,6 +263,8 @@ export class Modules {
       maintenance: this.condition.maintenance,
       labelsAndTaints: this.condition.labelsAndTaints.current,
       forgotten: this.ports.keyring.forgotten,
+      off: this.ports.offNodes.all,
+      isMinority: this.ports.reach().isMinority,
     }));
     return this.#snapshot();
   }
@@ -279,6 +288,11 @@ export class Modules {
     this.loadedImages.listen(() => metaGossip.changed());
     this.reachability.listen(() => network?.fleetChanged());
     this.reachability.listen(this.#agent.scheduleFleetChanged);
+    this.ports.offNodes.listen(this.#agent.scheduleFleetChanged);
+    this.ports.witnessList.onUpdate(() => {
+      if (this.ports.reach().isMinority !== this.cohortMembers.news.isMinority)
+        this.#agent.scheduleFleetChanged();
+    });
     this.directory.onDeposed(({ group }, winner) => recovery.deposed(group, winner));
     this.cloneDetector.onOriginal(() => promiseTable.renumberReports());
     this.requests.localVolumes.addRemovalCheck((volume) => volumeMoves.refuseMoving(volume));

@@ -6,7 +6,7 @@ import { shortId, type NodeId } from "../../model/ids.ts";
 import { keepNewest } from "../../model/keep-newest.ts";
 import type { Candidate, Members, NamedNode } from "./messages.ts";
 
-export interface KnownFleet extends Pick<Members, "shutDown" | "partial"> {
+export interface KnownFleet extends Pick<Members, "shutDown" | "isMinority" | "partial"> {
   readonly alive: ReadonlyMap<NodeId, Candidate>;
   readonly suspect: ReadonlyMap<NodeId, NamedNode>;
   readonly dead: ReadonlyMap<NodeId, NamedNode>;
@@ -18,6 +18,7 @@ export function fleetOf(members: Members): KnownFleet {
     suspect: byId(members.suspect),
     dead: byId(members.dead),
     shutDown: members.shutDown,
+    isMinority: members.isMinority,
     partial: members.partial,
   };
 }

@@ -38,6 +38,8 @@ export interface NamedNode extends Maintenance {
   readonly hasLeft?: boolean;
   /** The node was permanently removed from the fleet, so no slot waits for its data. */
   readonly isForgotten?: boolean;
+  /** An operator has confirmed that this dead node is off. Such a node is listed however long it has been dead. */
+  readonly isOff?: boolean;
   /** For a dead node, the wall-clock time at which the local node last heard from it. */
   readonly heardMs?: number;
   /** The node responds but cannot write to its local database, so it cannot be leader. */
@@ -93,6 +95,8 @@ export interface Members {
   readonly dead: readonly NamedNode[];
   /** Nodes that announced a shutdown before this agent started, and that gossip has not mentioned since. */
   readonly shutDown?: readonly NamedNode[] | undefined;
+  /** This node reaches fewer than half of the machines that have not shut down, and are not confirmed to be off. */
+  readonly isMinority?: boolean | undefined;
   /** Set if the lists are only a partial view. `behind` names nodes of the whole fleet that lack a version. */
   readonly partial?: { readonly behind: (version: number) => readonly string[] } | undefined;
 }

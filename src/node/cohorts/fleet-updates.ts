@@ -27,6 +27,11 @@ export class FleetUpdates {
     this.#ports = ports;
   }
 
+  /** `isMinority` as last delivered. */
+  get isMinority(): boolean | undefined {
+    return this.#delivered?.isMinority;
+  }
+
   /** Returns true if only node load has changed since the last delivery. */
   isLoadOnly(fleet: Members): boolean {
     return this.#delivered !== undefined && isSameExceptLoad(fleet, this.#delivered);

@@ -5,6 +5,8 @@ import type { AgentOptions } from "../options.ts";
 import { NatTransport } from "../peers/nat-transport.ts";
 import { RelayTransport } from "../peers/relay-transport.ts";
 import { openDiscovery } from "./discovery/open-discovery.ts";
+import { OffNodes } from "./lost-nodes/off-nodes.ts";
+import { currentReach, type Reach } from "./lost-nodes/reach.ts";
 import { gossipedMeta } from "./membership/fleet-state.ts";
 import { Membership } from "./membership/membership.ts";
 import { Reachability } from "./reachability/reachability.ts";
@@ -18,6 +20,8 @@ export interface OpenedFleet extends ReturnType<typeof openDiscovery> {
   readonly membership: Membership;
   readonly reachability: Reachability;
   readonly witnessList: WitnessList;
+  readonly offNodes: OffNodes;
+  readonly reach: () => Reach;
 }
 
 export function openFleet(given: AgentPorts, options: AgentOptions, seed: () => number): OpenedFleet {
@@ -57,5 +61,7 @@ export function openFleet(given: AgentPorts, options: AgentOptions, seed: () => 
   );
   const reachability = new Reachability({ ...ports, ...opened, membership }, options);
   const witnessList = new WitnessList({ ...ports, ...opened, membership });
-  return { ...opened, transport, relayTransport, membership, reachability, witnessList };
+  const offNodes = new OffNodes({ ...ports, ...opened, membership });
+  const reach = currentReach({ ...opened, witnessList, offNodes });
+  return { ...opened, transport, relayTransport, membership, reachability, witnessList, offNodes, reach };
 }

@@ -60,6 +60,8 @@ import { oldestProtocol, protocolVersions } from "../../model/fleet/protocol.ts"
 import type { WitnessList } from "../fleet/witnesses/witness-list.ts";
 import { censusOf } from "../../model/fleet/census.ts";
 import { servePlacement, type PlacementReportsPorts } from "./placement-reports.ts";
+import { confirmOff } from "../fleet/lost-nodes/confirm-off.ts";
+import type { OffNodes } from "../fleet/lost-nodes/off-nodes.ts";
 import { targetLister } from "../metrics/target-requests.ts";
 
 export interface FleetRequestsPorts extends UsagePorts {
@@ -76,10 +78,12 @@ export interface FleetRequestsPorts extends UsagePorts {
     | "former"
     | "deaths"
     | "isSearching"
+    | "isSettled"
     | "newcomer"
   >;
   readonly reachability: Pick<Reachability, "lacksRelay">;
   readonly witnessList: WitnessList;
+  readonly offNodes: OffNodes;
   readonly discovery: Discovery;
   readonly peers: Peers;
   readonly clock: Clock;
@@ -146,6 +150,8 @@ export class FleetRequests implements FleetApi {
   forget(node: string, options: ForgetOptions): ReturnType<FleetApi["forget"]> {
     return this.#forgottenNodes.forget(node, options);
   }
+
+  readonly confirmOff: FleetApi["confirmOff"] = (client) => confirmOff(this.#ports, client);
 
   close(): void {
     this.invites.close();

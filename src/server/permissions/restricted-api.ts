@@ -198,6 +198,7 @@ function fleetFor(api: FleetApi, caller: Caller): FleetApi {
     invites: { list: refuse, revoke: refuse },
     availabilities: { set: refuse },
     labelsAndTaints: { change: refuse },
+    confirmOff: refuse,
     forget: refuse,
     down: refuse,
     leave: refuse,

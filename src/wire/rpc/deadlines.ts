@@ -71,6 +71,7 @@ export const timings: Readonly<Record<keyof typeof methods, Timing>> = {
   foundCopies: "none",
   confirmLock: "none",
   cohortOf: "none",
+  offNodes: "none",
   acknowledge: "none",
   abandon: "none",
   remains: "none",

@@ -2,6 +2,7 @@
 import { durationChangeSchema, loggedDurationSchema } from "../schemas/leases.ts";
 import { lockMethods } from "../stores/locks.ts";
 import * as v from "valibot";
+import { confirmationSchema } from "../membership/confirmation.ts";
 import { reservationSchema, witnessListSchema } from "../membership/witnesses.ts";
 import { nodePlacementSchema } from "../views/placement.ts";
 import { relayMethods } from "./relay.ts";
@@ -514,6 +515,12 @@ export const methods = {
     name: "node.marks",
     request: labelsAndTaintsChangeSchema,
     response: labelsAndTaintsResponseSchema,
+  },
+  /** Sends a node's confirmation that the lost machines are off. The receiver keeps the newer of the two. */
+  offNodes: {
+    name: "fleet.off-nodes",
+    request: confirmationSchema,
+    response: v.object({ newer: v.exactOptional(confirmationSchema) }),
   },
   agreeOnKeys: {
     name: "fleet.agree-on-keys",

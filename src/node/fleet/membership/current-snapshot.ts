@@ -8,7 +8,7 @@ import { memoize } from "./memoize.ts";
 export function currentSnapshot(
   membership: Membership,
   discovery: Discovery,
-  own: () => OwnState,
+  own: () => OwnState & Pick<Members, "isMinority">,
 ): () => Members {
   const partial = discovery.isPartial
     ? { behind: (version: number) => discovery.behind(version) }
@@ -16,7 +16,7 @@ export function currentSnapshot(
   const lastSeenMs = (id: string): number | undefined => membership.deaths.of(id).heardMs;
   return memoize(
     () => {
-      const { condition, maintenance, labelsAndTaints, forgotten } = own();
+      const { condition, maintenance, labelsAndTaints, forgotten, off, isMinority } = own();
       const { eventCount, subscribed } = membership;
       return [
         membership.members(),
@@ -27,6 +27,8 @@ export function currentSnapshot(
         maintenance?.shutdown,
         labelsAndTaints,
         forgotten.length,
+        off,
+        isMinority,
       ];
     },
     () => {
@@ -36,7 +38,9 @@ export function currentSnapshot(
         .flatMap(({ id, name, meta: { shutdown } }) =>
           shutdown !== undefined && membership.record(id) === undefined ? { id, name, shutdown } : [],
         );
-      return { ...fleetSnapshot(membership.members(), { ...own(), lastSeenMs, pending }), shutDown, partial };
+      const { isMinority, ...state } = own();
+      const lists = fleetSnapshot(membership.members(), { ...state, lastSeenMs, pending });
+      return { ...lists, shutDown, isMinority, partial };
     },
   );
 }

@@ -49,6 +49,8 @@ export interface OwnState {
    * membership protocol has dropped it.
    */
   readonly forgotten: readonly Pick<NamedNode, "id" | "name">[];
+  /** Nodes that are confirmed to be off, which the membership protocol may have dropped too. */
+  readonly off?: readonly Pick<NamedNode, "id" | "name">[];
   /** Subscribed nodes whose lookup has not completed, and which count as suspects. */
   readonly pending?: readonly NamedNode[];
   readonly lastSeenMs?: (id: NodeId) => number | undefined;
@@ -60,7 +62,8 @@ export interface OwnState {
  */
 export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): Members {
   const alive: Candidate[] = [];
-  const suspect: NamedNode[] = [...(own.pending ?? [])];
+  const off = new Set(own.off?.map(({ id }) => id));
+  const suspect: NamedNode[] = (own.pending ?? []).filter(({ id }) => !off.has(id));
   const dead: NamedNode[] = [];
   for (const member of members) {
     const cached = member.id === own.self ? undefined : candidates.get(member);
@@ -110,10 +113,15 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
   const known = new Set(members.map(({ id }) => id));
   for (const { id, name } of own.forgotten) if (!known.has(id)) dead.push({ id, name, hasLeft: true });
   const forgotten = new Set(own.forgotten.map(({ id }) => id));
+  dead.push(...(own.off ?? []).filter(({ id }) => !known.has(id) && !forgotten.has(id)));
   return {
     alive,
     suspect,
-    dead: dead.map((node) => (forgotten.has(node.id) ? { ...node, isForgotten: true } : node)),
+    dead: dead.map((node) => ({
+      ...node,
+      ...(forgotten.has(node.id) && { isForgotten: true }),
+      ...(off.has(node.id) && { isOff: true }),
+    })),
   };
 }
 

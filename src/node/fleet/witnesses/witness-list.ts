@@ -52,6 +52,7 @@ export class WitnessList {
   #wakeAt: Instant = Infinity;
   #cancel = (): void => {};
   #isOpen = false;
+  #updated = (): void => {};
 
   constructor(ports: WitnessListPorts) {
     this.#ports = ports;
@@ -79,6 +80,11 @@ export class WitnessList {
     this.#isOpen = false;
     this.#cancel();
     this.#record.close();
+  }
+
+  /** Registers the function to call after each update of the list, or of its dead machines. */
+  onUpdate(listener: () => void): void {
+    this.#updated = listener;
   }
 
   /** Returns the list to send to other nodes. Only a durable list is sent, because they act on it. */
@@ -190,6 +196,7 @@ export class WitnessList {
     if (isWaiting()) this.#wakeIn(Math.max(retryMs.first, this.#surveyAt - clock.now()));
     for (const [id, since] of this.#deadSince)
       if (!dead.has(id)) this.#wakeIn(Math.max(debounceMs, since + retireAfterMs - clock.now()));
+    this.#updated();
     return isAdmitted;
   }
 

@@ -1,0 +1,103 @@
+/** The confirmation that the lost machines are off: who has it, and when it ends. */
+import { afterEach, expect, test } from "bun:test";
+import { defined } from "../../src/model/assert.ts";
+import { agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
+import type { SimulatedNode } from "../world/world.ts";
+
+afterEach(closeWorld);
+
+async function boot(nodes: number, viewSize?: number): Promise<void> {
+  await bootWorld({ seed: 1, nodes, viewSize });
+  await world.run(13_000);
+}
+
+const at = (index: number): SimulatedNode => world.node(index + 1);
+const namesAt = (...indexes: number[]): string[] => indexes.map((index) => at(index).name).sort();
+const powerOff = (...indexes: number[]): void => indexes.forEach((index) => world.powerOff(at(index)));
+
+/** Returns what the node passes to its cohorts. */
+function seenBy(index: number): { off: string[]; isMinority: boolean | undefined } {
+  const { dead, isMinority } = agentOf(at(index)).fleetSnapshot();
+  return { off: dead.flatMap(({ name, isOff }) => (isOff === true ? name : [])).sort(), isMinority };
+}
+
+async function confirm(index: number): Promise<string[]> {
+  const outcome = defined(await world.settle(agentOf(at(index)).fleet.confirmOff(), 20_000), "a response");
+  if (!outcome.ok) throw new Error(outcome.error.message);
+  return outcome.value.off.map(({ name }) => name).sort();
+}
+
+test("a confirmation right after a loss covers it, on every reachable machine", async () => {
+  await boot(5);
+  expect(await confirm(0)).toEqual([]);
+  powerOff(2, 3, 4);
+  expect(await confirm(0)).toEqual(namesAt(2, 3, 4));
+  for (const index of [0, 1]) expect(seenBy(index)).toEqual({ off: namesAt(2, 3, 4), isMinority: false });
+});
+
+test("fewer than half of the machines are a minority, and exactly half are not", async () => {
+  await boot(4);
+  powerOff(2, 3);
+  await world.run(8_000);
+  expect(seenBy(0)).toEqual({ off: [], isMinority: false });
+  powerOff(1);
+  await world.run(8_000);
+  expect(seenBy(0)).toEqual({ off: [], isMinority: true });
+});
+
+test("a confirmation survives a reboot, reaches a new machine, and ends when one machine returns", async () => {
+  await boot(3);
+  powerOff(1, 2);
+  await confirm(0);
+  powerOff(0);
+  await world.startAgent(at(0));
+  await world.run(11_000);
+  expect(seenBy(0)).toEqual({ off: namesAt(1, 2), isMinority: false });
+  await world.startAgent(world.addNode());
+  await world.run(3_000);
+  expect(seenBy(3).off).toEqual(namesAt(1, 2));
+  await world.startAgent(at(1));
+  await world.run(3_000);
+  for (const index of [0, 1, 3]) expect(seenBy(index).off).toEqual([]);
+});
+
+test("a machine that missed a return never applies its old confirmation to the next loss", async () => {
+  await boot(3);
+  powerOff(2);
+  await confirm(0);
+  powerOff(1);
+  await world.startAgent(at(2));
+  await world.run(5_000);
+  powerOff(2);
+  await world.run(8_000);
+  await world.startAgent(at(1));
+  expect(await world.until(() => seenBy(1).off.length + seenBy(0).off.length > 0, 30_000)).toBe(false);
+  expect(await confirm(1)).toEqual(namesAt(2));
+});
+
+test("machines that the member list has dropped still count, and can be confirmed", async () => {
+  await boot(3);
+  powerOff(1, 2);
+  await world.run(12_000);
+  world.skip(86_400_000);
+  await world.run(6_000);
+  powerOff(0);
+  await world.startAgent(at(0));
+  expect(agentOf(at(0)).discovery.sample()).toHaveLength(1);
+  expect(seenBy(0)).toEqual({ off: [], isMinority: true });
+  expect(await confirm(0)).toEqual(namesAt(1, 2));
+  expect(seenBy(0)).toEqual({ off: namesAt(1, 2), isMinority: false });
+});
+
+test("with partial views, the confirmation and its end reach every machine", async () => {
+  await boot(24, 12);
+  powerOff(5);
+  await world.run(8_000);
+  expect(await confirm(0)).toEqual(namesAt(5));
+  const counts = (): Set<number> =>
+    new Set(world.live.map((node) => seenBy(world.nodes.indexOf(node)).off.length));
+  expect(counts()).toEqual(new Set([1]));
+  await world.startAgent(at(5));
+  await world.run(5_000);
+  expect(counts()).toEqual(new Set([0]));
+});
