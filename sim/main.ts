@@ -15,6 +15,7 @@
  */
 import { appendFileSync } from "node:fs";
 import { parseArgs } from "node:util";
+import { takeUsedExemptions, type ExemptionName } from "./checkers/exemptions.ts";
 import { profileWith, replicationStorm } from "./replication/storm.ts";
 import { seedsWith } from "./workloads/features.ts";
 import { storm as generalStorm, type StormOptions, type StormSummary } from "./workloads/storm.ts";
@@ -64,6 +65,8 @@ const repeatedSeeds = 5;
 
 let failures = 0;
 let currentSeed = 0;
+/** The seeds that have used each exemption. */
+const exemptSeeds = new Map<ExemptionName, number[]>();
 
 function fail(seed: number, message: string): void {
   failures += 1;
@@ -82,8 +85,9 @@ async function runTwice(seed: number): Promise<void> {
     seed,
     ...(values.trace ? { trace: (line: string) => console.log(line) } : {}),
   });
+  const exemptions = takeUsedExemptions();
   const isReproducible = Bun.deepEquals(first, await storm({ seed }));
-  console.log(JSON.stringify({ ...first, isReproducible }, null, 2));
+  console.log(JSON.stringify({ ...first, exemptions, isReproducible }, null, 2));
   if (first.problems.length > 0 || !isReproducible) failures += 1;
 }
 
@@ -125,12 +129,15 @@ async function runMany(seeds: readonly number[]): Promise<void> {
   for (const seed of seeds) {
     const result = await run(seed);
     if (result !== undefined) results.push(result);
+    for (const name of takeUsedExemptions()) exemptSeeds.getOrInsert(name, []).push(seed);
   }
   if (values["self-check"]) await checkDeterminism(results);
   const acknowledged = results.reduce((sum, result) => sum + result.acknowledged, 0);
   const faults = results.reduce((sum, result) => sum + result.faults, 0);
   const converged = results.map(({ convergedMs }) => Math.round(convergedMs)).toSorted((a, b) => a - b);
   const seconds = (performance.now() - startedAt) / 1_000;
+  for (const [name, users] of [...exemptSeeds].toSorted(([, a], [, b]) => b.length - a.length))
+    console.log(`exemption "${name}": used in ${users.length}, such as ${users.slice(0, 5).join(", ")}`);
   console.log(
     `${seeds.length} fleets, ${failures} failed; ${acknowledged} writes acknowledged, ${faults} faults; ` +
       `converged after ${converged[Math.floor(converged.length / 2)] ?? 0} ms (median), ${converged.at(-1) ?? 0} ms (worst) of virtual time; ${seconds.toFixed(1)} s`,

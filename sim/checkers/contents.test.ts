@@ -52,7 +52,7 @@ test.each(["declare", "scale", "restart"] as const)(
   },
 );
 
-test("X6 detects a deletion that is undone, unless that write is excused", async () => {
+test("X6 detects a deletion that is undone, unless a restore has lost it", async () => {
   await boot();
   await write(world.node(1), "r1", "declare");
   await losing(() => write(world.node(1), "r2", "delete"));
@@ -60,7 +60,7 @@ test("X6 detects a deletion that is undone, unless that write is excused", async
   expect(ledger.logs.holdersOf("r2")).toEqual([]);
   expect(await lostWrites()).toEqual(["r2"]);
   ledger.violations.length = 0;
-  ledger.excuse("r2");
+  ledger.markRestored("r2");
   expect(await lostWrites()).toEqual([]);
 });
 

@@ -8,6 +8,7 @@ import { isDocument } from "../../src/model/storage/document.ts";
 import type { LogFields } from "../../src/ports/logger.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { LoggedCommand, LogReader } from "./logs.ts";
+import { isExempt } from "./exemptions.ts";
 
 /** A text that is equal for two states exactly if users have requested the same in both. */
 type Content = string;
@@ -92,10 +93,12 @@ export class ContentChecker {
       content.startsWith(deletionPrefix)
         ? final === undefined || content !== this.#deletionOf(final.group)
         : final !== undefined && content === this.#contentOf(final);
-    const isReported = ({ discarded, at, event }: Conflict): boolean =>
-      reached.has(discarded) && at >= sentAt && (event === undefined || this.#visible.has(event));
-    if (reached.values().some(isFinal) || this.#conflicts.some(isReported)) return undefined;
-    if (this.#logs.isOnlyOnGoneNodes(requestId)) return undefined;
+    const conflicts = this.#conflicts.filter(({ discarded, at }) => reached.has(discarded) && at >= sentAt);
+    if (reached.values().some(isFinal) || conflicts.some(({ event = "" }) => this.#visible.has(event)))
+      return undefined;
+    const isLogged = conflicts.some(({ event }) => event === undefined);
+    if (isExempt("conflict only in an agent's log", isLogged)) return undefined;
+    if (isExempt("write only on lost machines", this.#logs.isOnlyOnGoneNodes(requestId))) return undefined;
     const end = final === undefined ? "nothing" : `[${this.#contentOf(final)}]`;
     return `X6: ${requestId} (${what}) is lost without a conflict: it led to [${[...reached].at(-1) ?? ""}], but ${end} remains`;
   }

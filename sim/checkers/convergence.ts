@@ -15,6 +15,7 @@ import { rankOf } from "../../src/model/scheduling/constraints.ts";
 import type { Resources } from "../../src/model/deployment/spec.ts";
 import { canOverlap, needsOf } from "../../src/model/deployment/template.ts";
 import type { Place } from "../../src/model/scheduling/place.ts";
+import { isExempt } from "./exemptions.ts";
 
 /** Returns how the fleet differs from its users' declarations, or undefined if it matches. */
 export function difference(world: World, ledger: WriteLedger, names: readonly string[]): string | undefined {
@@ -79,10 +80,10 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
       continue;
     }
     const isOutdated = promise.templateHash !== state.templateHash;
-    // A failing replica is kept if its replacement cannot be scheduled.
+    // An old replica is kept while its replacement cannot be scheduled.
     const isKept = isOutdated && state.unplaced.key !== "";
-    if (promise.phase !== "running" && promise.phase !== "completed" && !isKept)
-      return `${at} is ${promise.phase}`;
+    const isDown = promise.phase !== "running" && promise.phase !== "completed";
+    if (isDown && !isExempt("failing replica kept by an update", isKept)) return `${at} is ${promise.phase}`;
     const labelsAndTaints = world.live.find(({ id }) => id === promise.node)?.agent?.promiseTableSummary()
       .attributes.labelsAndTaints;
     const isLeft = canOverlap(state.spec.template) && promise.phase === "running";

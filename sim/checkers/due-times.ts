@@ -6,6 +6,7 @@
 import { isCause } from "../../src/model/causes/parse.ts";
 import { isPlaceholder } from "../../src/core/cohort/jobs/runs.ts";
 import { mergedRunsKept, type Run } from "../../src/model/jobs/job.ts";
+import { isExempt } from "./exemptions.ts";
 
 /** One attempt of a job run, as observed on a node. */
 export interface StartedTry {
@@ -61,7 +62,7 @@ export function checkDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord)
       fault(dueMs, `${tries.length} tries, listed ${recordedTries}`);
     if (times === 0 && real.some(({ result }) => result === "ok"))
       fault(dueMs, "listed as ok, but never started");
-    if (times > 0) return times > 1 ? "twice" : "once";
+    if (times > 0) return isExempt("run on both sides of a partition", times > 1) ? "twice" : "once";
     if (real.length > 0) return "unbegun";
     return listed.some(({ result }) => result === "skipped") ? "skipped" : "missed";
   });

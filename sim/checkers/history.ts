@@ -8,6 +8,7 @@ import { verifyMemberHistories } from "../../src/model/history/verify-members.ts
 import { verifyExport } from "../../src/model/history/verify-export.ts";
 import { sha256Hex } from "../../src/wire/encoding/digest.ts";
 import type { World } from "../world/world.ts";
+import { isExempt } from "./exemptions.ts";
 
 /** Hashing every copy at every step would dominate a storm's CPU time. */
 const intervalMs = 2_000;
@@ -45,7 +46,9 @@ export class HistoryChecker {
     const events = this.#exported.values().map((event, at) => ({ ...event, line: at + 1 }));
     for (const [name, own] of Map.groupBy(events, ({ deployment }) => deployment))
       this.#expectIntact("E2", verifyExport(name, own, undefined, sha256Hex));
-    const forks = this.#forks.keys().filter((text) => !lostEntries.includes(this.#forks.get(text) ?? ""));
+    const forks = [...this.#forks].flatMap(([text, name]) =>
+      isExempt("log forked by a restore", lostEntries.includes(name)) ? [] : text,
+    );
     return [...this.#violations, ...forks];
   }
 

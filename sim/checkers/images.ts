@@ -5,6 +5,7 @@
 import { pinFor, taggedOf } from "../../src/model/images/pin.ts";
 import type { World } from "../world/world.ts";
 import type { WriteLedger } from "./writes.ts";
+import { isExempt } from "./exemptions.ts";
 
 /**
  * Describes a replica whose image differs from the one that its version pins. Returns undefined if there is
@@ -22,13 +23,14 @@ export function imageDifference(
     for (const { labels, layers } of running.map(({ spec }) => spec)) {
       const promise = state.promises.get(labels["muster.promise"] ?? "");
       const template = state.templates.get(promise?.templateHash ?? "");
-      if (promise === undefined || template === undefined || template.restart === "never") continue;
+      if (promise === undefined || template === undefined) continue;
       const image = taggedOf(template).find(({ name }) => name === labels["muster.container"])?.image;
-      // Skip outdated replicas whose replacement is not scheduled yet.
-      if (image === undefined || promise.templateHash !== state.templateHash) continue;
+      if (image === undefined) continue;
       const digest = pinFor(state.pins.get(promise.templateHash), image)?.digest;
       const own = `sha256:${layers[0]?.split("/").at(-1)}`;
-      if (own !== digest)
+      if (own === digest) continue;
+      if (isExempt("image of a run-once replica", template.restart === "never")) continue;
+      if (!isExempt("image of an outdated replica", promise.templateHash !== state.templateHash))
         return `V1: ${promise.id} of ${state.spec.name} runs ${own}, but its version pins ${digest}`;
     }
   return undefined;

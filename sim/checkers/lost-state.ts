@@ -7,6 +7,7 @@ import { findCause } from "../../src/model/causes/parse.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import type { GroupId } from "../../src/model/ids.ts";
 import type { World } from "../world/world.ts";
+import { isExempt } from "./exemptions.ts";
 
 export class LostStateChecker {
   readonly #world: World;
@@ -15,7 +16,7 @@ export class LostStateChecker {
   /** Each cohort with its first epoch, which rises if the cohort wins over a recovery. */
   readonly #cohorts = new Map<GroupId, Pick<CohortState, "deployment" | "epoch">>();
   /** The causes of the recoveries that blame only voters that never had the state, or have handed it over. */
-  readonly #excused = new Set<string>();
+  readonly #explained = new Set<string>();
 
   constructor(world: World) {
     this.#world = world;
@@ -31,7 +32,7 @@ export class LostStateChecker {
       if (holders !== undefined || ancestor === undefined) continue;
       const cause = state.history.findLast(({ kind }) => kind === "founded")?.cause ?? "";
       const hadState = blamedIn(cause).some((voter) => this.#holders.get(ancestor.group)?.has(voter));
-      if (!hadState || this.#hasRival(ancestor.group, state)) this.#excused.add(cause);
+      if (!hadState || this.#hasRival(ancestor.group, state)) this.#explained.add(cause);
     }
   }
 
@@ -39,8 +40,8 @@ export class LostStateChecker {
   violations(restored?: string): readonly string[] {
     return this.#states()
       .flatMap(({ state }) => state.history.map(({ cause = "" }) => cause))
-      .filter((cause) => blamedIn(cause).length > 0 && !this.#excused.has(cause))
-      .filter((cause) => restored === undefined || !blamedIn(cause).includes(restored));
+      .filter((cause) => blamedIn(cause).length > 0 && !this.#explained.has(cause))
+      .filter((cause) => !isExempt("cohort lost in a restore", blamedIn(cause).includes(restored ?? "")));
   }
 
   /** Voters give up their state for a concurrent creation or an earlier recovery, which may then lose (F6, R4). */

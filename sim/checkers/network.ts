@@ -18,6 +18,7 @@ import type { Agent } from "../../src/node/agent.ts";
 import type { OverlayReplica } from "../../src/ports/overlay.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { WriteLedger } from "./writes.ts";
+import { isExempt } from "./exemptions.ts";
 
 const goneMs = 1_000;
 const searchMs = 10_000;
@@ -36,14 +37,19 @@ export class NetworkChecker {
 
   check(): void {
     const now = this.#world.clock.now();
-    const nodes = this.#world.live.filter((node) => !this.#mayBeSearching(node, now));
-    const wrong = new Set(nodes.flatMap((node) => deadTargets(node)));
-    for (const pair of this.#since.keys()) if (!wrong.has(pair)) this.#since.delete(pair);
-    for (const pair of wrong) {
-      const since = this.#since.get(pair) ?? now;
-      this.#since.set(pair, since);
-      if (now - since > goneMs) this.violations.push(`${now.toFixed(1)} ms: N1: ${pair}`);
+    const wrong = new Set<string>();
+    for (const node of this.#world.live) {
+      const isSearching = this.#mayBeSearching(node, now);
+      for (const { text, hasEndpoints } of deadTargets(node)) {
+        if (isExempt("route of a paused agent", node.life.isStopped)) continue;
+        if (isExempt("route during the search for a leaf set", isSearching)) continue;
+        if (!isExempt("route without an endpoint update", !hasEndpoints)) wrong.add(text);
+      }
     }
+    for (const pair of this.#since.keys()) if (!wrong.has(pair)) this.#since.delete(pair);
+    for (const pair of wrong)
+      if (now - this.#since.getOrInsert(pair, now) > goneMs)
+        this.violations.push(`${now.toFixed(1)} ms: N1: ${pair}`);
   }
 
   #mayBeSearching({ agent }: SimulatedNode, now: number): boolean {
@@ -51,25 +57,29 @@ export class NetworkChecker {
   }
 }
 
-/** Returns a node's routes to dead nodes. A paused agent is exempt, because it cannot update the kernel. */
-function deadTargets({ agent, life, name, routes }: SimulatedNode): readonly string[] {
-  if (agent === undefined || life.isStopped || routes.services.size === 0) return [];
+/** Returns a node's routes to dead nodes. */
+function deadTargets({
+  agent,
+  name,
+  routes,
+}: SimulatedNode): readonly { text: string; hasEndpoints: boolean }[] {
+  if (agent === undefined || routes.services.size === 0) return [];
   const dead = new Map(
     (agent.discovery.isPartial ? agent.discovery.sample() : agent.fleet.nodes()).flatMap(
       ({ id, name: other, status }) => (status === "dead" ? [[id, other] as const] : []),
     ),
   );
-  // Skip services that have had no endpoint update since the agent started. Such services keep the routes
-  // that the previous agent process installed.
-  const advertised = [...routes.services.values()].filter(
-    ({ deployment }) => agent.endpointsDriver.current(deployment)?.endpoints !== undefined,
-  );
-  return advertised.flatMap((service) =>
+  return [...routes.services.values()].flatMap((service) =>
     service.replicas.flatMap(({ node }) => {
       const other = dead.get(node);
       return other === undefined
         ? []
-        : [`${name} routes ${service.name} to ${other}, which it considers dead`];
+        : [
+            {
+              text: `${name} routes ${service.name} to ${other}, which it considers dead`,
+              hasEndpoints: agent.endpointsDriver.current(service.deployment)?.endpoints !== undefined,
+            },
+          ];
     }),
   );
 }
@@ -180,7 +190,7 @@ function servicesDifference(
     if (is !== should) return `${name} routes ${service.name} to [${is}], expected [${should}]`;
     const { clientsWait = false } = service;
     const mayHaveExpired = service.replicas.length === 0 && !clientsWait;
-    if (clientsWait !== deployment.clientsWait && !mayHaveExpired)
+    if (clientsWait !== deployment.clientsWait && !isExempt("expired wait of clients", mayHaveExpired))
       return `${name} has clientsWait ${clientsWait} for ${service.name}, expected ${deployment.clientsWait}`;
   }
   for (const [deployment, { nodes }] of wanted)

@@ -7,6 +7,7 @@ import type { CohortState } from "../../src/core/cohort/state.ts";
 import { isDescendant } from "../../src/model/cohort/cohort-record.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
 import type { World } from "../world/world.ts";
+import { isExempt } from "./exemptions.ts";
 
 interface Merge {
   readonly winner: CohortState;
@@ -32,12 +33,14 @@ export class QuorumChecker {
   disturbed(): void {
     this.#isUndisturbed = false;
     const states = this.#states();
-    this.#merges = this.#merges.filter(({ loser }) => !states.some((one) => continues(one, loser)));
+    this.#merges = this.#merges.filter(({ loser }) => {
+      const isOpen = states.some((one) => continues(one, loser));
+      return !isExempt("merge during a further fault", isOpen);
+    });
   }
 
   /** Returns the merges that the heal starts. Call right before the heal, and pass the result to `expect`. */
   pending(restartsVoter: boolean): readonly Merge[] {
-    if (!this.#isUndisturbed) return [];
     const members = this.#world.live.flatMap(({ agent }) => agent?.cohorts() ?? []);
     const led = members.flatMap(({ state, isCurrentLeader }) =>
       isCurrentLeader && state?.status === "active" ? [state] : [],
@@ -46,11 +49,13 @@ export class QuorumChecker {
       led.flatMap((loser) => {
         const fork = loser.relations?.line.find(({ group }) => group === winner.group);
         if (fork === undefined) return [];
+        if (isExempt("merge during a further fault", !this.#isUndisturbed)) return [];
         // Without a later change, the proof is a voter's memory of the other side's absence (rule R4).
         const isRemembered =
           this.#world.options.viewSize === undefined && (!restartsVoter || winner.voters.length > 1);
         const isChanged = fork.isComplete === true && winner.specVersion > fork.specVersion;
-        return isRemembered || isChanged ? [{ winner, loser }] : [];
+        if (isExempt("merge without proof of the quorum", !isRemembered && !isChanged)) return [];
+        return [{ winner, loser }];
       }),
     );
   }

@@ -165,8 +165,8 @@ export class SafetyChecker {
   }
 
   /**
-   * The time at which each container without a promise was first seen. Such a container is tolerated for
-   * `strayGraceMs`, because a restarted agent needs a moment to remove the leftovers of its crash.
+   * The time at which each container without a promise was first seen. A restarted agent has
+   * `strayGraceMs` to remove the leftovers of its crash.
    */
   readonly #strays = new Map<string, number>();
 }

@@ -17,6 +17,7 @@ import { pause } from "../../src/ports/clock.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { NodeView } from "../../src/model/views.ts";
 import { isLeftAlone } from "./convergence.ts";
+import { isExempt } from "./exemptions.ts";
 
 /** A watch client and the state that it accumulates from the stream, across any number of nodes. */
 export class WatchClient {
@@ -197,7 +198,11 @@ export class WatchChecker {
     lostEntries: readonly string[],
   ): readonly string[] {
     const leading = leaderStates(this.#world);
-    const forgotten = new Set(unsure?.filter((name) => lostEntries.includes(name) && !leading.has(name)));
+    const forgotten = new Set(
+      unsure?.filter(
+        (name) => !leading.has(name) && isExempt("watch after a restore", lostEntries.includes(name)),
+      ),
+    );
     const found = [...states.keys()]
       .filter((name) => !leading.has(name) && !forgotten.has(name))
       .map((name) => `W1: a client still has the deleted ${name}`);
@@ -225,11 +230,15 @@ export class WatchChecker {
       const isReplaced = ({ epoch, number }: HistoryEvent): boolean =>
         epoch < state.epoch &&
         events.get(name)?.some((one) => one.epoch === epoch && one.number === number) === true;
-      // Skip the first event. A cohort that is recovered from its cohort record generates a new first
-      // event, so the client may have received a different one.
-      const lacked = state.history
-        .slice(1)
-        .find((event) => !reported.has(labelOf(event)) && !isReplaced(event));
+      // A cohort that is recovered from its cohort record generates a new first event.
+      const lacked = state.history.find(
+        (event, at) =>
+          !reported.has(labelOf(event)) &&
+          !isExempt(
+            "event replaced by a recovery",
+            isReplaced(event) || (at === 0 && state.relations !== undefined),
+          ),
+      );
       if (lacked !== undefined)
         found.push(`W5: ${name} lacks ${labelOf(lacked)} (missed: ${missed.has(name)})`);
     }
@@ -261,7 +270,7 @@ export class WatchChecker {
     if (
       previous?.lineage === next.lineage &&
       next.index < previous.index &&
-      !this.#rolledBack.has(next.lineage)
+      !isExempt("watch after a restore", this.#rolledBack.has(next.lineage))
     )
       addViolation(`W2: the index went back from ${previous.index}`);
     if (previous !== undefined && previous.lineage !== next.lineage && next.firstEpoch < previous.firstEpoch)

@@ -15,6 +15,7 @@ import { ContentChecker } from "./contents.ts";
 import { FailedWriteChecker } from "./failed-writes.ts";
 import { LogReader } from "./logs.ts";
 import type { World } from "../world/world.ts";
+import { isExempt } from "./exemptions.ts";
 
 /** A request as its user saw it. */
 interface Write {
@@ -69,7 +70,7 @@ export class WriteLedger {
   #members: readonly CohortMember[] = [];
   readonly #reads: Read[] = [];
   readonly #beginnings: CohortCreations;
-  readonly #excused = new Set<string>();
+  readonly #restored = new Set<string>();
   /** Violations by request ID. A storm knows only at its end which writes a restored disk has lost. */
   readonly #moved = new Map<string, string>();
   readonly logs: LogReader;
@@ -113,19 +114,19 @@ export class WriteLedger {
     this.observe();
   }
 
-  /** Exempts one write to a deployment or a document from X1 to X6, because no intact disk has it. */
-  excuse(requestId: string): void {
-    this.#excused.add(requestId);
+  /** Records that a restore may have lost a write to a deployment or a document, so that no intact disk has it. */
+  markRestored(requestId: string): void {
+    this.#restored.add(requestId);
   }
 
-  /** Exempts the writes to a deployment that were acknowledged at or after `since`. */
-  excuseSince(deployment: string, since: number): void {
+  /** Marks the writes to a deployment that were acknowledged at or after `since`. */
+  markRestoredSince(deployment: string, since: number): void {
     for (const { requestId, name, respondedAt = since } of this.#writes.values())
-      if (name === deployment && respondedAt >= since) this.excuse(requestId);
+      if (name === deployment && respondedAt >= since) this.markRestored(requestId);
   }
 
-  isExcused(requestId: string): boolean {
-    return this.#excused.has(requestId);
+  mayBeLost(requestId: string): boolean {
+    return isExempt("write lost in a restore", this.#restored.has(requestId));
   }
 
   read(read: Read): void {
@@ -216,14 +217,14 @@ export class WriteLedger {
   async checkFinal(names: readonly string[]): Promise<void> {
     for (const name of names) await this.contents.readEvents(name);
     this.observe();
-    for (const [id, violation] of this.#moved) if (!this.isExcused(id)) this.violations.push(violation);
+    for (const [id, violation] of this.#moved) if (!this.mayBeLost(id)) this.violations.push(violation);
     for (const name of names) this.#checkFinal(name);
     this.violations.push(...this.failedWrites.violations);
   }
 
   #checkFinal(name: string): void {
     const acknowledged = [...this.#writes.values()].filter(
-      (write) => write.name === name && write.respondedAt !== undefined && !this.isExcused(write.requestId),
+      (write) => write.name === name && write.respondedAt !== undefined && !this.mayBeLost(write.requestId),
     );
     for (const write of acknowledged) this.#locate(write);
     const activeCohort = this.activeCohort(name);
@@ -246,7 +247,8 @@ export class WriteLedger {
       // A write can be in no observed log if its cohort was deposed before the checker observed that cohort.
       // Only the loser of two concurrent creations can be deposed so early.
       const isTie = (activeCohort === undefined || activeCohort.epoch >= epoch) && index === 1;
-      if (!isTie || !this.canTie) this.violations.push(`X1: ${matching} is in no log`);
+      if (!isExempt("unobserved creation", isTie && this.canTie))
+        this.violations.push(`X1: ${matching} is in no log`);
       return;
     }
     const at =
@@ -363,7 +365,7 @@ export class WriteLedger {
     // The checker may have missed the deletion: the cohort members that applied the deletion may not have
     // been observed since, or the deleted lineage may no longer exist on any node.
     const wasRequested = [...this.#writes.values()].some((one) => one.name === name && one.what === "delete");
-    return this.canTie && wasRequested;
+    return isExempt("unobserved deletion", this.canTie && wasRequested);
   }
 }
 

@@ -11,6 +11,7 @@ import { causeText } from "../../src/model/causes/cause.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { checkToCommitMs, type ImageDamage } from "./damage.ts";
 import type { ObservedFleet } from "./observed-fleet.ts";
+import { isExempt } from "../checkers/exemptions.ts";
 
 /** Covers the detection of a hang (22 s), the pause between two handovers (30 s) and a start (10 s), on a slow clock. */
 const outageMsMax = 70_000;
@@ -59,7 +60,8 @@ export class AvailabilityChecker {
         checker.report(`R11: db/${replica} has fewer than two current copies without a fault`);
       const wasDamaged = now - (this.#lastDamagedAt.get(replica) ?? -Infinity) < lateResultMs;
       // A former peer may return with the later writes long after the slot has two intact copies again.
-      const isFork = difference?.kind === "history" && checker.hasForked(replica);
+      const isFork =
+        difference?.kind === "history" && isExempt("copy forked by a restore", checker.hasForked(replica));
       if (this.#damage.unrepaired.has(replica) || isFork || (wasDamaged && difference !== undefined))
         this.#lastDamagedAt.set(replica, now);
       else if (difference !== undefined)

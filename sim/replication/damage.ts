@@ -11,6 +11,7 @@ import {
 import type { SimulatedNode } from "../world/world.ts";
 import { MachineSnapshots, undetectableSnapshots } from "./machine-snapshots.ts";
 import type { ObservedFleet } from "./observed-fleet.ts";
+import { isExempt } from "../checkers/exemptions.ts";
 
 export const damageKinds = [
   "deleted image",
@@ -73,7 +74,7 @@ export class ImageDamage {
     const mount = node.disks.mounts.get(id);
     if (kind === "reverted image") {
       const snapshots = this.#snapshots.get(image)?.slice(0, -undetectableSnapshots) ?? [];
-      if (snapshots.length === 0) return;
+      if (isExempt("no damage that leaves no evidence", snapshots.length === 0)) return;
       const snapshot = fleet.pick(snapshots.slice(-3));
       this.#snapshots.delete(image);
       image.overwrite(snapshot.image);
@@ -84,7 +85,7 @@ export class ImageDamage {
       else image.corrupt(fileSystemErrors, "bad inode");
       // A running comparison could repair the inode and miss the blocks. Only `verify` finds such damage.
       const isCompared = metadata.state === "inconsistent" && metadata.checkpoint === undefined;
-      if (kind === "lost blocks" && !isCompared)
+      if (kind === "lost blocks" && !isExempt("no damage that leaves no evidence", isCompared))
         for (const block of image.blocks.keys()) if (block.startsWith("data")) image.corrupt(block, "");
       mount?.fail("other", "ext4 has found an error");
     }
@@ -99,7 +100,12 @@ export class ImageDamage {
     const fleet = this.#fleet;
     const { world, checker, state } = fleet;
     const slots = [...(state?.copies.keys() ?? [])];
-    if (state?.spec.template.copies === undefined || slots.length === 0) return;
+    if (
+      state === undefined ||
+      isExempt("no restore of a plain volume", state.spec.template.copies === undefined) ||
+      slots.length === 0
+    )
+      return;
     if (!slots.every((replica) => this.#hasOtherCopy(node, replica)) || !checker.canDoWithout(node)) return;
     if (!this.#machines.restore(node)) return;
     fleet.restarts.set(node, world.clock.now() + forMs);
@@ -128,7 +134,8 @@ export class ImageDamage {
     const now = fleet.world.clock.now();
     for (const [replica, { node, at, pendingMs }] of this.unrepaired) {
       const record = fleet.state?.copies.get(replica);
-      if (now - at < pendingMs && record?.current.every((id) => id === node.id) === true)
+      const isOnlyCopy = record?.current.every((id) => id === node.id) === true;
+      if (isExempt("damage to the last current copy", now - at < pendingMs && isOnlyCopy))
         fleet.checker.abandon("the damaged copy was already becoming the only current one");
       const [first, second] = fleet.intactHolders(replica).map((one) => fleet.copyOn(one, replica)?.image);
       if (first === undefined || second === undefined || record?.difference !== undefined) continue;
@@ -171,8 +178,8 @@ export class ImageDamage {
   }
 
   #hasOtherCopy(node: SimulatedNode, replica: number): boolean {
-    return (
-      !this.unrepaired.has(replica) && this.#fleet.intactHolders(replica).some((other) => other !== node)
-    );
+    const isLast =
+      this.unrepaired.has(replica) || this.#fleet.intactHolders(replica).every((other) => other === node);
+    return !isExempt("no damage to the last current copy", isLast);
   }
 }

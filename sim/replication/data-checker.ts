@@ -27,6 +27,7 @@ import {
 import type { CopyId } from "../../src/ports/replicated-disks.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import { emptyDatabase, includes, Transactions, type ReadFile, type Transaction } from "./transactions.ts";
+import { isExempt } from "../checkers/exemptions.ts";
 
 interface Writer {
   readonly node: SimulatedNode;
@@ -111,7 +112,8 @@ export class DataChecker {
     const damage = mount && this.damaged.get(mount.image);
     const isComplete = head !== undefined && includes(head, this.#slot(writer.replica).history.acknowledged);
     // No check before a mount can prevent damage after it. The process gets I/O errors.
-    if (!isComplete && damage !== undefined && damage.mount === mount) return undefined;
+    if (!isComplete && isExempt("damaged copy", damage !== undefined && damage.mount === mount))
+      return undefined;
     if (head === undefined) return void this.#fail("R1", writer, "starts on corrupt files");
     if (!isComplete && this.restored.has(writer.replica) && !this.#returnsToIntact(writer, head))
       this.#forkIfPeerWasSilent(writer, head);
@@ -139,7 +141,7 @@ export class DataChecker {
   checkConsistentCopies(node: SimulatedNode): void {
     for (const copy of node.disks.copies.values()) {
       const { state, replica } = copy.metadata;
-      if (state !== "inconsistent" && !this.damaged.has(copy.image) && this.#headOf(copy) === undefined)
+      if (state !== "inconsistent" && this.#headOf(copy) === undefined && !this.#isDamaged(copy))
         this.#fail("R8", { node, replica }, `has a corrupt copy in the state ${state}`);
     }
   }
@@ -232,7 +234,8 @@ export class DataChecker {
         .some(
           (copy) => copy.metadata.replica === replica && copy.setAsideMs === undefined && this.isIntact(copy),
         );
-    if (this.#world.nodes.some((other) => other !== node && isHolder(other) && responds(other))) return;
+    const hasPeer = this.#world.nodes.some((other) => other !== node && isHolder(other) && responds(other));
+    if (!isExempt("copy forked by a restore", !hasPeer)) return;
     this.#world.trace(`db/${replica} continues without its later writes after a restore`);
     const slot = this.#slot(replica);
     const { history } = slot;
@@ -246,7 +249,8 @@ export class DataChecker {
     const lineage = generationOf(writer)?.lineage;
     const abandoned = slot.abandoned.find((history) => history.lineage === lineage);
     if (abandoned !== undefined) return abandoned;
-    if (lineage !== slot.history.lineage && slot.givenUp !== undefined && slot.givenUp !== writer.node) {
+    const isGivenUp = slot.givenUp !== undefined && slot.givenUp !== writer.node;
+    if (lineage !== slot.history.lineage && isExempt("copy given up by a user", isGivenUp)) {
       this.#world.trace(`db/${writer.replica} continues in a new lineage`);
       delete slot.givenUp;
       slot.abandoned.push(slot.history);
@@ -292,7 +296,7 @@ export class DataChecker {
       this.#slot(writer.replica).lastCurrent.set(node.id, transaction);
       const copy = node.disks.copies.get(writer.copy ?? "");
       if (copy === undefined || copy.metadata.generation.number > (own?.number ?? 0)) continue;
-      if (!this.damaged.has(copy.image) && !includes(this.#headOf(copy) ?? emptyDatabase, transaction))
+      if (!includes(this.#headOf(copy) ?? emptyDatabase, transaction) && !this.#isDamaged(copy))
         this.#fail(
           "R7",
           writer,
@@ -305,8 +309,12 @@ export class DataChecker {
   #records({ replica }: Writer): readonly SlotCopies[] {
     const members = this.#world.nodes.flatMap(({ agent }) => agent?.cohorts() ?? []);
     return members
-      .filter(({ isLeader }) => isLeader || !this.restored.has(replica))
+      .filter(({ isLeader }) => isLeader || !isExempt("copy forked by a restore", this.restored.has(replica)))
       .flatMap(({ state }) => state?.copies.get(replica) ?? []);
+  }
+
+  #isDamaged({ image }: MemoryCopy): boolean {
+    return isExempt("damaged copy", this.damaged.has(image));
   }
 
   #headOf({ image, metadata }: MemoryCopy): Transaction | undefined {

@@ -18,6 +18,7 @@ import { pick, randomStream } from "../world/random-stream.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { injectFault } from "./exclusive.ts";
 import { repairAll } from "./stores.ts";
+import { isExempt } from "../checkers/exemptions.ts";
 
 const namespace = "default";
 const names = ["small", "large", "mixed", "deleted"] as const;
@@ -55,10 +56,10 @@ export class DocumentUsers {
     }
   }
 
-  /** Exempts the writes to a cohort's document that were acknowledged at or after `since`. */
-  excuseSince(cohort: string, since: number): void {
+  /** Marks the writes to a cohort's document that were acknowledged at or after `since`. */
+  markRestoredSince(cohort: string, since: number): void {
     for (const { requestId, name, respondedAt } of this.acknowledged)
-      if (documentCohortName(name) === cohort && respondedAt >= since) this.#ledger.excuse(requestId);
+      if (documentCohortName(name) === cohort && respondedAt >= since) this.#ledger.markRestored(requestId);
   }
 
   /** Deletes each large document whose every copy was lost in a restore, as the error advises. */
@@ -70,7 +71,7 @@ export class DocumentUsers {
         spec.name === cohort && storedDocumentOf(spec)?.content.endsWith(padding) === true;
       const hasCopy = ({ agent }: SimulatedNode): boolean =>
         agent?.cohorts().some(({ state }) => state?.spec.name === cohort) === true;
-      if (!lost.some(isLarge)) continue;
+      if (!isExempt("cohort lost in a restore", lost.some(isLarge))) continue;
       // The member of a failed creation hides the loss until a scan removes it.
       if (!(await world.until(() => !world.live.some(hasCopy), 2 * scanIntervalMs, 250))) continue;
       const { documents } = defined(world.live[0]?.agent, "an agent");
@@ -81,6 +82,7 @@ export class DocumentUsers {
   /** Returns the violations of X6, and each disagreement between nodes. Call it once the fleet has converged. */
   async checkFinal(): Promise<readonly string[]> {
     const problems: string[] = [];
+    const losses: (string | undefined)[] = [];
     for (const name of names) {
       const texts = await readEverywhere(this.#world, name);
       const final = this.#ledger.activeCohort(documentCohortName(name));
@@ -90,10 +92,10 @@ export class DocumentUsers {
           `the leader has ${stored} in the document ${name}, but reads return ${texts.join(", ")}`,
         );
       for (const write of this.acknowledged)
-        if (write.name === name && !this.#ledger.isExcused(write.requestId))
-          problems.push(this.#ledger.contents.check(write, final) ?? "");
+        if (write.name === name && !this.#ledger.mayBeLost(write.requestId))
+          losses.push(this.#ledger.contents.check(write, final));
     }
-    return problems.filter((problem) => problem !== "");
+    return [...problems, ...losses.filter((loss) => loss !== undefined)];
   }
 
   async #write(node: SimulatedNode, { documents }: Agent, name: string, requestId: string): Promise<void> {

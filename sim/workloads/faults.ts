@@ -10,6 +10,7 @@ import { Partitions, split } from "./partitions.ts";
 import { canSpare, isFullyReplicated } from "./redundancy.ts";
 import { RestoredDisk, takeSnapshot, type Snapshot } from "./restored-disk.ts";
 import type { Profile } from "./profile.ts";
+import { isExempt } from "../checkers/exemptions.ts";
 
 const lossyLink = {
   latencyMs: 1,
@@ -415,7 +416,7 @@ export class Faults {
    * voters could each continue as a separate cohort.
    */
   #restoreMachine(rng: Rng): boolean {
-    if (this.restored !== undefined) return false;
+    if (isExempt("no second restore", this.restored !== undefined)) return false;
     const world = this.#world;
     const { logs } = this.#ledger;
     const nodes = rng.int(2) === 0 ? this.#pickQuorum(rng) : shuffled(world.live, rng).slice(0, 1);
@@ -434,9 +435,8 @@ export class Faults {
     const staying = this.#staying;
     const node = pickVictim(world, rng, staying);
     const now = world.clock.now();
-    if (node === undefined || !this.#isCalm() || staying.length < 4 || now - this.#lastLossAt < restoreMs)
-      return false;
-    if (!canSpare(world, node)) return false;
+    if (node === undefined || staying.length < 4) return false;
+    if (isExempt("no loss without a spare voter", !this.#canSpare(node))) return false;
     // Machines behind NAT need a reachable machine, and are sure to know only the initial ones.
     const { behindNat, nodes } = world.options;
     const isRelay = ({ index }: SimulatedNode): boolean =>
@@ -462,9 +462,9 @@ export class Faults {
     const ageMs = 1_000 + rng.int(4_000);
     this.#after(ageMs, () => {
       const now = world.clock.now();
-      if (node.isGone || now - this.#lastLossAt < restoreMs || !this.#isCalm() || !canSpare(world, node))
+      if (node.isGone) return;
+      if (isExempt("no rollback without a spare voter", !this.#canSpare(node) || !isFullyReplicated(world)))
         return;
-      if (!isFullyReplicated(world)) return;
       this.#powerOff(node);
       this.#rolledBackAt = this.#lastLossAt = now;
       world.trace(`disk of ${node.name} is rolled back by ${ageMs}`);
@@ -472,6 +472,11 @@ export class Faults {
       this.#record("disk rollback");
     });
     return false;
+  }
+
+  #canSpare(node: SimulatedNode): boolean {
+    const world = this.#world;
+    return world.clock.now() - this.#lastLossAt >= restoreMs && this.#isCalm() && canSpare(world, node);
   }
 
   /** Returns whether all remaining nodes are up and connected. */

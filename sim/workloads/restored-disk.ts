@@ -1,6 +1,6 @@
 /**
  * Restores a machine from a snapshot during a storm, and decides which cohorts may have lost writes for a reason
- * that docs/reference/guarantees.md lists as unpreventable.
+ * that docs/reference/guarantees.md lists as unpreventable. `../checkers/exemptions.ts` has the consequences.
  */
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import { bootstrapIndex } from "../../src/model/cohort/cohort-record.ts";

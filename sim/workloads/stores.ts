@@ -17,6 +17,7 @@ import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { injectFault, type FleetShape } from "./exclusive.ts";
 import { HistoryChecker } from "../checkers/history.ts";
 import { checkDeadline } from "../checkers/deadline.ts";
+import { isExempt } from "../checkers/exemptions.ts";
 
 const store = { namespace: "default", name: "tally" };
 
@@ -214,7 +215,7 @@ async function count(clients: StoreClients, node: SimulatedNode, agent: Agent): 
   const seen = read.ok ? Number(Buffer.from(read.value.bytes).toString()) : 0;
   // The API marks this answer as stale.
   const isStale = !read.ok && node === clients.restored() && (wasInMinority || agent.fleet.isInMinority());
-  if (!isStale) checker.read(seen, least);
+  if (seen >= least || !isExempt("store unknown to a restored machine", isStale)) checker.read(seen, least);
   const value = { key: "count", bytes: Buffer.from(`${seen + 1}`), secret: false };
   const conditions = read.ok ? { ifVersion: read.value.version } : { ifAbsent: true };
   const requestId = `c${rng.int(2 ** 30)}`;

@@ -38,6 +38,7 @@ import { Users } from "./users.ts";
 import { staleFiles } from "./extra-fields.ts";
 import { HistoryChecker } from "../checkers/history.ts";
 import { smallDisk } from "./placement-fields.ts";
+import { isExempt } from "../checkers/exemptions.ts";
 
 export interface StormOptions {
   readonly seed: number;
@@ -298,33 +299,36 @@ class Storm {
 
   /** Runs the checkers' last checks, and returns all their violations that no restored disk explains. */
   async #violations(watch: WatchChecker | undefined): Promise<readonly string[]> {
-    const isExempt = (name: string): boolean => this.#exempt.some(({ spec }) => spec.name === name);
+    const isStoreRolledBack = this.#exempt.some(({ spec }) => spec.name === StoreClients.cohort);
     const names = this.#exempt.map(({ spec }) => deploymentName(spec));
     const mentions = [...names, ...this.#exempt.map(({ deployment }) => deployment)];
     const isOfRevived = (violation: string): boolean =>
       /\bW[27]:/.test(violation) &&
       (this.#faults.restored?.revived ?? []).some((one) => violation.includes(one));
-    const isKept = (violation: string): boolean =>
-      !isOfRevived(violation) &&
-      (!followsLostEntries.test(violation) || !mentions.some((one) => violation.includes(one)));
+    const isOfFork = (violation: string): boolean =>
+      followsLostEntries.test(violation) && mentions.some((one) => violation.includes(one));
     for (const { spec } of this.#exempt)
       for (const writes of [this.#ledger, this.#documents])
-        writes?.excuseSince(spec.name, this.#faults.restored?.takenAt ?? 0);
+        writes?.markRestoredSince(spec.name, this.#faults.restored?.takenAt ?? 0);
     const documents = (await this.#documents?.checkFinal()) ?? [];
     await this.#ledger.checkFinal(this.#deployments);
     return [
-      ...[
-        ...this.#safety.violations,
-        ...(this.#exclusive?.violations ?? []),
-        ...(watch?.violations ?? []),
-      ].filter(isKept),
+      ...this.#safety.violations
+        .filter((one) => !isExempt("log forked by a restore", isOfFork(one)))
+        .filter((one) => !isExempt("ended lineage revived by a restore", isOfRevived(one))),
+      ...[...(this.#exclusive?.violations ?? [])].filter(
+        (one) => !isExempt("second instance after a restore", isOfFork(one)),
+      ),
+      ...(watch?.violations ?? []).filter((one) => !isExempt("watch after a restore", isOfFork(one))),
       ...this.#lostState.violations(this.#faults.restored?.node.name),
       ...this.#network.violations,
       ...this.#faults.quorum.violations(),
       ...this.#history.finish(names),
       ...this.#ledger.violations,
       ...documents,
-      ...(isExempt(StoreClients.cohort) ? [] : (this.#store?.checker.violations ?? [])),
+      ...(this.#store?.checker.violations ?? []).filter(
+        () => !isExempt("store rolled back by a restore", isStoreRolledBack),
+      ),
       ...(this.#inPlace?.violations ?? []),
       ...(this.#sleep?.violations ?? []),
     ];
@@ -342,6 +346,8 @@ class Storm {
     const scannedAt = world.clock.now() + scanIntervalMs;
     await world.until(() => leaderless().length === 0 && world.clock.now() > scannedAt, electionMs, stepMs);
     for (const name of leaderless()) {
+      const isLost = this.#exempt.some(({ spec }) => spec.name === name);
+      if (!isExempt("cohort lost in a restore", isLost)) isExempt("leaderless with all entries", true);
       const { deployments } = defined(world.live[0]?.agent, "an agent");
       const outcome = await world.settle(
         deployments.recover({ namespace: "default", name }, false),
@@ -356,7 +362,11 @@ class Storm {
     const awaitProgress = () => store.awaitProgress(() => this.#runChecks());
     await store.forgetLostWitnesses();
     let problems = await awaitProgress();
-    if (problems.length > 0 && this.#faults.restored !== undefined && (await store.recoverIfLost()))
+    if (
+      problems.length > 0 &&
+      isExempt("store rolled back by a restore", this.#faults.restored !== undefined) &&
+      (await store.recoverIfLost())
+    )
       problems = await awaitProgress();
     store.stop();
     return problems;
@@ -476,7 +486,7 @@ class Storm {
     if (mixed !== undefined) problems.push(mixed);
     problems.push(...staleFiles(world, this.#ledger, deployments));
     const after = activity(world);
-    if (after !== before && !this.#keepsFailingReplica())
+    if (after !== before && !isExempt("failing replica kept by an update", this.#keepsFailingReplica()))
       problems.push(`state still changes after convergence:\n${changes(before, after)}`);
     problems.push(...quiet.violations(), ...viewProblems(world));
     this.#sleep?.checkIdle(world);

@@ -103,10 +103,10 @@ export class Audit {
       kind.noun === "deployment" ? [label, `namespace ${key.namespace}`] : [label];
     const { subjects } = this.#users;
     const wanted = new Set(subjects.filter(({ exists }) => exists).flatMap(labelsOf));
-    const excused = this.#reported.union(
+    const reported = this.#reported.union(
       new Set(subjects.filter(({ isBroken }) => isBroken).flatMap(labelsOf)),
     );
-    const [label] = listed.symmetricDifference(wanted).difference(excused);
+    const [label] = listed.symmetricDifference(wanted).difference(reported);
     if (label === undefined) return undefined;
     return [label, `Y3: ${node.name} ${listed.has(label) ? "lists the deleted" : "does not list"} ${label}`];
   }

@@ -6,6 +6,7 @@ import type { SimulatedNode } from "../world/world.ts";
 import type { Fleet } from "./fleet.ts";
 import { day, hour, year } from "./time.ts";
 import type { Volumes } from "./volumes.ts";
+import { isExempt } from "../checkers/exemptions.ts";
 
 export const faultNames = [
   "absence",
@@ -65,7 +66,8 @@ export class Faults {
   /** Returns machines that may leave the main side. One of each record's five directory nodes always stays. */
   #someOfMainSide(most: number): readonly SimulatedNode[] {
     const { mainSide, members, rng } = this.#fleet;
-    const limit = Math.min(most, mainSide.length - 1, 4 - (members.length - mainSide.length));
+    const [wanted, room] = [Math.min(most, mainSide.length - 1), 4 - (members.length - mainSide.length)];
+    const limit = isExempt("no absence of all directory nodes", wanted > room) ? room : wanted;
     return limit < 1 ? [] : shuffled(mainSide, rng).slice(0, 1 + rng.int(limit));
   }
 

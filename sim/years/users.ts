@@ -5,6 +5,7 @@ import { absent, Expected } from "./expected.ts";
 import type { Fleet, Response } from "./fleet.ts";
 import { document, exclusive, ordinary, store, type Kind } from "./kinds.ts";
 import { minute } from "./time.ts";
+import { isExempt } from "../checkers/exemptions.ts";
 
 /** A `reused` name is deleted and created again, a `fresh` one is used once, and a `permanent` one is never deleted. */
 type Use = "reused" | "fresh" | "permanent";
@@ -139,7 +140,8 @@ export class Users {
    */
   async #delete(subject: Subject): Promise<void> {
     const fleet = this.#fleet;
-    if (!fleet.evictsTombstones || fleet.isWhole) return this.change(subject, absent);
+    if (!isExempt("no deletion that a machine misses for good", fleet.evictsTombstones && !fleet.isWhole))
+      return this.change(subject, absent);
     const { mainSide, members } = fleet;
     // Only a quorum of witnesses creates a name above the evicted epochs.
     if (mainSide.length < Math.max(2, members.length - 1)) return;
