@@ -216,15 +216,14 @@ test("a manual change of one deployment does not end the watch of the others", a
 });
 
 test("a commit that stops listening is applied only once its port opens", async () => {
-  const fields = "ports: [80], update: { watch: 10ms, readyWithin: 4s }";
+  const fields = "ports: [80], update: { watch: 10ms, readyWithin: 9h }";
   await push("b", web(2, fields), worker());
   await until("applied");
   node.world.sickness = 1;
   await push("c", web(3, fields), worker());
-  await waitFor("the end of the rollout", async () => {
-    const { rollout, replicas } = await view("web");
-    return rollout?.status === "done" && replicas.length === 1;
-  });
+  await waitFor("the closed port", async () =>
+    (await view("web")).replicas.some(({ message }) => message === "nothing is listening on port 80"),
+  );
   expect((await sync()).outcome).toBe("applying");
   node.world.sickness = 0;
   await until("applied");

@@ -1,7 +1,7 @@
 /** The state of a deployment or Kubernetes object before a release, as far as an undo needs it. */
 import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 import { unhashedDigestOf } from "../../model/deployment/template-document.ts";
-import { allVolumeMountsOf, portsOf } from "../../model/deployment/template.ts";
+import { allVolumeMountsOf } from "../../model/deployment/template.ts";
 import { isScheduledJob } from "../../model/deployment/workload.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isEverywhere } from "../../model/scheduling/constraints.ts";
@@ -10,7 +10,6 @@ import type { DeploymentView } from "../../model/views.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { Before, ChangedObject } from "./stored.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
-import { closedPortsWarning } from "../../model/deployment/closed-ports.ts";
 
 const objectBytesMax = 128 * 1024;
 /** The fields outside the template. The type requires every field, so that an undo restores a new one too. */
@@ -53,10 +52,6 @@ export function deploymentBefore(view: DeploymentView, spec: DeploymentSpec | un
     templateHash: view.templateHash,
     pins: (view.pins ?? []).map((pin) => ({ ...pin })),
     runsOnce: runsOnce(view),
-    wasListening:
-      view.running > 0 &&
-      portsOf(template).some(({ protocol }) => protocol === "tcp") &&
-      closedPortsWarning(view) === undefined,
     volumes: volumeStorageOf(view.spec),
     settings: changedSettings(view.spec, spec),
     ...(isReloaded && { unhashed: omitUndefined({ document, ownConfigs, configSets }) }),

@@ -17,7 +17,6 @@ import type { Key } from "../declared.ts";
 import { hasFailed } from "../deployments/sequence.ts";
 import type { StoredRelease } from "./stored.ts";
 import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
-import { closedPortsWarning } from "../../model/deployment/closed-ports.ts";
 import { formatName } from "../../format/volume-names.ts";
 import { findAllowance, type Allowance } from "../../client/waiting/allowance.ts";
 import { Settling } from "../../client/waiting/settling.ts";
@@ -38,8 +37,6 @@ export interface ExpectedVersion extends Key {
   readonly skipsWatch?: boolean;
   /** The next release is about to begin. A version that has run counts, whatever happened to it afterwards. */
   readonly isFinal?: boolean;
-  /** The earlier version listened, so this one has not succeeded while its ports are closed. */
-  readonly mustListen?: boolean | undefined;
   /** The job is deleted after its success. */
   readonly expires?: boolean | undefined;
 }
@@ -59,17 +56,8 @@ interface Progress {
 
 export function expectedVersions(namespace: string, release: StoredRelease): readonly ExpectedVersion[] {
   const skipsWatch = release.undoTo !== undefined;
-  return release.deployments.flatMap(({ name, templateHash, isPruned, expires, before }) =>
-    isPruned === true
-      ? []
-      : {
-          namespace,
-          name,
-          templateHash,
-          skipsWatch,
-          expires,
-          mustListen: !skipsWatch && before?.wasListening,
-        },
+  return release.deployments.flatMap(({ name, templateHash, isPruned, expires }) =>
+    isPruned === true ? [] : { namespace, name, templateHash, skipsWatch, expires },
   );
 }
 
@@ -187,14 +175,7 @@ function progressOf(
   if (crash !== undefined && !isSettled && ageMs < crashAgeMs) return failed(waitFailure(view, crash));
   // The rollout of a first version counts as done from the start.
   const isOver = isFinal && (!isFirst || view.running > 0);
-  const awaitsPort =
-    expected.mustListen === true && ageMs < crashAgeMs && closedPortsWarning(view) !== undefined;
-  if (
-    !awaitsPort &&
-    (isOver || ageMs >= outageAgeMs) &&
-    job === undefined &&
-    (rollout?.status ?? "done") === "done"
-  )
+  if ((isOver || ageMs >= outageAgeMs) && job === undefined && (rollout?.status ?? "done") === "done")
     return { outcome: "succeeded" };
   const stuck = problems.find(({ kind, needs }) => needs === "person" || kind === "missing");
   if (stuck !== undefined && !(expected.skipsWatch === true && isStopped(spec)))
@@ -205,7 +186,7 @@ function progressOf(
     };
   const live = replicas.filter(({ phase }) => !["completed", "broken", "stopped"].includes(phase));
   const isMixed = !isScheduledJob(spec) && live.length > view.desired;
-  if (awaitsPort || !settling.runsCurrentVersion(view)) return waiting;
+  if (!settling.runsCurrentVersion(view)) return waiting;
   const watchMs = Math.max(watchMsMin, spec.update?.watchMs ?? 0);
   const hasRunLong = polls === undefined ? ageMs >= watchMs : polls.runsCurrentVersion(view, watchMs);
   const isWatched = rollout?.status === "under-way" || (!isSettled && !hasRunLong);

@@ -28,8 +28,6 @@ const beforeSchema = v.object({
   templateHash: v.string(),
   pins: v.array(pin),
   runsOnce: v.boolean(),
-  /** The deployment had TCP ports and a ready replica, and no node reported the ports as closed. */
-  wasListening: flag,
   /** How each volume was stored. */
   volumes: v.record(v.string(), v.string()),
   /** The changed fields outside the template. Null stands for an absent field. */

@@ -113,6 +113,11 @@ export interface HeldUpdate {
   readonly failure?: { readonly version: number; readonly cause: Cause };
 }
 
+export interface VersionPorts {
+  readonly templateHash: string;
+  readonly ports: readonly number[];
+}
+
 export interface CohortState {
   readonly group: GroupId;
   readonly deployment: DeploymentId;
@@ -158,6 +163,8 @@ export interface CohortState {
   readonly homes: ReadonlyMap<number, NodeId>;
   /** The `VOLUME` paths at which replicas without a mount have kept files (model/storage/replica-data.ts). */
   readonly unnamedData?: readonly string[];
+  /** The TCP ports that the versions have opened. No entry depends on them, so an older voter may drop them. */
+  readonly openPorts?: readonly VersionPorts[];
   /** By slot, the copies of its replicated volumes. A record lasts as long as an entry of `homes`. */
   readonly copies: ReadonlyMap<number, SlotCopies>;
   /** Set for good once copies are known to exist. A slot may then have copies although it has no record. */

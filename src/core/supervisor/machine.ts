@@ -6,6 +6,7 @@
  * The supervisor is level-triggered: after every input, the next steps follow from the whole state, not from
  * the input. docs/internals/protocols/supervisor.md describes the state and the invariants.
  */
+import { addOpenPorts } from "./health/port-wait.ts";
 import { causeText, type Cause } from "../../model/causes/cause.ts";
 import { assert } from "../../model/assert.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -232,6 +233,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
         return;
       case "families-seen":
         return this.#familiesSeen(input);
+      case "ports-seen":
+        return this.#portsSeen(input);
       case "limits-counted":
         return this.#limitsCounted(input, now);
       case "problems-reported":
@@ -418,6 +421,13 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     const network = instance?.entry.network;
     if (instance === undefined || network === undefined) return;
     updateEntry(instance, { network: { ...network, families } });
+    instance.needsVisit = true;
+  }
+
+  #portsSeen({ promise, ports }: Input<"ports-seen">): void {
+    const instance = this.#table.instances.get(promise);
+    if (instance === undefined) return;
+    addOpenPorts(instance, ports);
     instance.needsVisit = true;
   }
 

@@ -257,6 +257,8 @@ export type SupervisorInput =
       readonly promise: PromiseId;
       readonly families: readonly AddressFamily[];
     }
+  /** The replica's processes listen on these TCP ports. */
+  | { readonly kind: "ports-seen"; readonly promise: PromiseId; readonly ports: readonly number[] }
   /** The problems that the replica reports about itself have changed or expired. */
   | { readonly kind: "problems-reported"; readonly promise: PromiseId; readonly report: ProblemReport }
   | {

@@ -43,6 +43,8 @@ export interface PromiseTerms {
    * port accepts connections, or at the latest after this time.
    */
   readonly portWaitMs?: number;
+  /** The TCP ports that must all have opened before a container without a probe is ready, without a time limit. */
+  readonly requiredPorts?: readonly number[];
   /** At the award, another replica was running or about to start, so other services may start first. */
   readonly isRedundant?: true;
   /** For jobs: the run and attempt that this promise executes. */
@@ -149,6 +151,8 @@ export function isReadyOrDone(replica: {
   );
 }
 
+export const openPortsMax = 64;
+
 /** A node's latest report on one of its promises. A higher `seq` supersedes a lower one. */
 export interface InstanceReport {
   readonly promise: PromiseId;
@@ -177,6 +181,8 @@ export interface InstanceReport {
   readonly isUnstarted?: true;
   /** The image's `VOLUME` paths that the template does not mount. Their files tie the replica to its node. */
   readonly unnamedData?: readonly string[];
+  /** The TCP ports on which the replica has listened at some time. */
+  readonly openPorts?: readonly number[];
   /** The replica's network details. */
   readonly network?: ReplicaNetwork;
   /** The problems that the replica reports through the API. Absent if there are none. */

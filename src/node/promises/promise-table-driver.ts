@@ -358,6 +358,10 @@ export class PromiseTableDriver {
     this.#lane.feed({ kind: "families-seen", promise, families });
   }
 
+  portsSeen(promise: PromiseId, ports: readonly number[]): void {
+    this.#lane.feed({ kind: "ports-seen", promise, ports });
+  }
+
   cohortChanged(cohort: CohortRef): void {
     this.#lane.feed({ kind: "cohort-changed", cohort });
   }

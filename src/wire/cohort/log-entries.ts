@@ -33,6 +33,7 @@ import {
   causeSchema,
   requestIdSchema,
   messageSchema,
+  openPortsSchema,
 } from "../schemas/scalars.ts";
 import { embeddedConfigsSchema, portsSchema, templateSchema } from "../schemas/template.ts";
 import { peerViewRules } from "../views/deployments.ts";
@@ -54,6 +55,8 @@ import { byKind } from "../schemas/by-kind.ts";
 
 const promiseIdsSchema = v.array(promiseIdSchema);
 const slotsSchema = v.array(countSchema);
+
+const versionPortsSchema = v.object({ templateHash: hashSchema, ports: openPortsSchema });
 
 const stamp = { atMs: millisSchema, actor: v.union([idSchema, v.literal("user")]), proposal: countSchema };
 /** The name of the user or deployment that made a request. */
@@ -299,6 +302,7 @@ export const cohortCommandSchema = byKind([
     kind: v.literal("report"),
     batches: v.array(v.object({ node: idSchema, reports: v.array(reportSchema) })),
     ties: v.exactOptional(v.object({ promises: promiseIdsSchema, unnamedData: v.array(v.string()) })),
+    opened: v.exactOptional(versionPortsSchema),
   }),
   v.object({
     ...stamp,
@@ -487,6 +491,7 @@ export const cohortStateSchema = v.object({
   homes: v.exactOptional(v.array(v.tuple([countSchema, idSchema]))),
   copies: v.exactOptional(v.array(v.tuple([countSchema, slotCopiesSchema]))),
   unnamedData: v.exactOptional(v.array(v.string())),
+  openPorts: v.exactOptional(v.array(versionPortsSchema)),
   hadCopies: v.exactOptional(v.literal(true)),
   series: v.exactOptional(seriesSchema),
   priorLine: v.exactOptional(lineSchema),

@@ -11,7 +11,13 @@ import {
   sleepStatusSchema,
   termsSchema,
 } from "../schemas/domain.ts";
-import { countSchema, millisSchema, promiseIdSchema, causeSchema } from "../schemas/scalars.ts";
+import {
+  countSchema,
+  millisSchema,
+  promiseIdSchema,
+  causeSchema,
+  openPortsSchema,
+} from "../schemas/scalars.ts";
 import { portsSchema, probeSchema } from "../schemas/template.ts";
 import { accelerations } from "../../model/runtimes/vm.ts";
 import { protocols } from "../../model/network/protocol.ts";
@@ -66,6 +72,7 @@ export const promiseTableRecordSchema = v.variant("kind", [
     warnings: v.exactOptional(warningsSchema),
     reported: v.exactOptional(v.object({ problems: reportedProblemsSchema, ttlMs: countSchema })),
     sleep: v.exactOptional(sleepStatusSchema),
+    openPorts: v.exactOptional(openPortsSchema),
     loopbackPorts: v.exactOptional(v.pipe(v.array(countSchema), v.maxLength(64))),
     missedWakes: v.exactOptional(countSchema),
     lastPortMs: v.exactOptional(countSchema),

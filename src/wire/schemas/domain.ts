@@ -21,6 +21,7 @@ import {
   groupIdSchema,
   idSchema,
   enumWithFallbackSchema,
+  openPortsSchema,
   millisSchema,
   nameSchema,
   placeSchema,
@@ -142,6 +143,7 @@ export const termsSchema = v.object({
   keptImages: v.exactOptional(v.pipe(v.array(referenceSchema), v.maxLength(16_384))),
   guarantee: v.exactOptional(v.literal("exclusive")),
   portWaitMs: v.exactOptional(countSchema),
+  requiredPorts: v.exactOptional(openPortsSchema),
   isRedundant: v.exactOptional(v.literal(true)),
   run: v.exactOptional(runTermsSchema),
 });
@@ -212,6 +214,7 @@ export const reportSchema = v.object({
   sealedOutput: v.exactOptional(sealedOutputSchema),
   isUnstarted: v.exactOptional(v.literal(true)),
   unnamedData: v.exactOptional(v.pipe(v.array(v.pipe(v.string(), v.maxLength(4_096))), v.maxLength(64))),
+  openPorts: v.exactOptional(openPortsSchema),
   problems: v.exactOptional(reportedProblemsSchema),
   warnings: v.exactOptional(warningsSchema),
   sleep: v.exactOptional(sleepStatusSchema),

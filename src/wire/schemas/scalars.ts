@@ -6,6 +6,7 @@
  * binary forbids.
  */
 import * as v from "valibot";
+import { openPortsMax } from "../../model/cohort/promise.ts";
 import { asCause } from "../../model/causes/cause.ts";
 import { dependencyConditions, dependenciesMax } from "../../model/deployment/start-order.ts";
 import type { OpenEnum } from "../../model/open-enum.ts";
@@ -48,6 +49,7 @@ export const nameSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(63 + st
  */
 const callersSchema = v.pipe(v.array(v.pipe(v.string(), v.minLength(1), v.maxLength(256))), v.maxLength(256));
 const portNumberSchema = v.pipe(countSchema, v.maxValue(65_535));
+export const openPortsSchema = v.pipe(v.array(portNumberSchema), v.maxLength(openPortsMax));
 const protocolSchema = v.picklist(protocols);
 const aliasPortSchema = v.object({
   name: v.exactOptional(nameSchema),

@@ -96,7 +96,7 @@ export async function waitForReleases(
     ).catch(ignoreRefusal);
 }
 
-export async function recordedVersions(client: MusterClient, keys: readonly ReleaseKey[]) {
+async function recordedVersions(client: MusterClient, keys: readonly ReleaseKey[]) {
   const versions = keys.map(async (key) =>
     (await readHistory(client, key)).history.flatMap((one) =>
       one.number === key.number ? expectedVersions(key.namespace, one) : [],

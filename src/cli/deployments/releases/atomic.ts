@@ -15,9 +15,8 @@ import { reportsOf, SeveralFailures, usageFailure } from "../../terminal/failure
 import { printCrashOutput } from "../status/crash-output.ts";
 import { waitWithProgress } from "../wait-with-progress.ts";
 import { printWriteNotes, waitTimeoutMsDefault, type WriteFlags } from "../writes.ts";
-import { failuresOf, formatUndo, recordedVersions, undoCommand, waitForReleases } from "./application.ts";
+import { failuresOf, formatUndo, undoCommand, waitForReleases } from "./application.ts";
 import { deletesItself } from "../../../model/jobs/job.ts";
-import { deploymentName } from "../../../model/deployment/spec.ts";
 import { formatDuration } from "../../../format/duration.ts";
 import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
 import { Settling } from "../../../client/waiting/settling.ts";
@@ -78,16 +77,7 @@ export async function applyAtomically(
         : [],
     );
     if (keys.length > 0) await noteDeadlines();
-    return succeeds(async (wait) => {
-      const listening = (await recordedVersions(client, keys))
-        .filter((one) => one.mustListen)
-        .map(deploymentName);
-      const expected = versions.map((one) => ({
-        ...one,
-        mustListen: listening.includes(deploymentName(one)),
-      }));
-      await waitForVersions(client, expected, wait, settling);
-    });
+    return succeeds((wait) => waitForVersions(client, versions, wait, settling));
   };
   const applied = await apply(client, declared, { ...options, areRunning });
   // The undo needs the deployments that were not pruned, so no note may suggest their deletion.

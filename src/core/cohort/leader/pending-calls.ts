@@ -13,7 +13,7 @@ import { termsOfTry } from "../jobs/tries.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { earlier, type LeaderStep } from "./leader-step.ts";
 import { keptImages, lacksPins, pinsOfAward } from "../versions/pins.ts";
-import { portWaitOf } from "../versions/port-wait.ts";
+import { portWaitOf, requiredPortsOf } from "../versions/port-wait.ts";
 import { reloadedConfigs } from "../../../model/storage/config.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { CohortCommand } from "../log/commands.ts";
@@ -154,6 +154,7 @@ export class PendingCalls {
         const promises = together.map((one) => ({
           ...termsOf(step.state, one),
           ...portWaitOf(step, one),
+          ...requiredPortsOf(step.state, one),
           ...(isRedundant(step, one) && { isRedundant: true as const }),
         }));
         const how = isPressing ? ({ makesRoom: true } as const) : {};

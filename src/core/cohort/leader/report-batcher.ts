@@ -5,7 +5,7 @@
  */
 import { isUnreadyByDesign } from "../versions/observations.ts";
 import { causeText } from "../../../model/causes/cause.ts";
-import { isCause } from "../../../model/causes/parse.ts";
+import { findCause, isCause } from "../../../model/causes/parse.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { areSameCounts } from "../../../model/problems/limit-hits.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
@@ -15,6 +15,7 @@ import type { CohortState, PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "./leader-step.ts";
 import { areSameWarnings } from "../../../model/usage/warnings.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { OpenPorts } from "../versions/open-ports.ts";
 import { DataTies } from "../scheduling/data-ties.ts";
 
 type Batches = readonly {
@@ -26,6 +27,7 @@ export class ReportBatcher {
   readonly #waiting = new Map<NodeId, Map<PromiseId, InstanceReport>>();
   readonly #inFlight = new Set<PromiseId>();
   readonly #ties = new DataTies();
+  readonly #ports = new OpenPorts();
   /**
    * The highest sequence number received for each promise. Some reports are never logged, so the logged
    * sequence number alone cannot identify a report that arrives out of order.
@@ -39,6 +41,7 @@ export class ReportBatcher {
     for (const report of reports) {
       const promise = ownOf(step.state, node, report.promise);
       if (promise !== undefined && report.seq >= promise.seq) this.#ties.observe(report);
+      if (promise !== undefined) this.#ports.observe(report);
       if (promise === undefined && report.phase !== "stopped") unknown.push(report.promise);
       else if (promise !== undefined && hasLostVolume(step, promise, report)) {
         if (report.phase === "stopped" && promise.phase !== "completed")
@@ -92,7 +95,8 @@ export class ReportBatcher {
   advance(step: LeaderStep): void {
     if (step.isInFlight("report")) return;
     const ties = this.#ties.missing(step);
-    if (this.#waiting.size === 0 && ties === undefined) return;
+    const opened = this.#ports.missing(step);
+    if (this.#waiting.size === 0 && (ties ?? opened) === undefined) return;
     const isNew = ({ promise, seq }: InstanceReport): boolean =>
       seq > (step.state.promises.get(promise)?.seq ?? seq);
     const batches = [...this.#waiting]
@@ -102,9 +106,9 @@ export class ReportBatcher {
       }))
       .filter(({ reports }) => reports.length > 0);
     this.#waiting.clear();
-    if (batches.length === 0 && ties === undefined) return;
+    if (batches.length === 0 && (ties ?? opened) === undefined) return;
     for (const { reports } of batches) for (const { promise } of reports) this.#inFlight.add(promise);
-    step.propose({ kind: "report", batches, ...omitUndefined({ ties }) });
+    step.propose({ kind: "report", batches, ...omitUndefined({ ties, opened }) });
   }
 
   committed(step: LeaderStep, batches: Batches): void {
@@ -187,6 +191,7 @@ function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
   if (!areSameWarnings(report.warnings, promise.warnings)) return true;
   if (isUnreadyByDesign(report.message) !== isUnreadyByDesign(promise.message)) return true;
   if (mountFailureKey(report) !== mountFailureKey(promise)) return true;
+  if (report.message !== promise.message && findCause(report.message, "not-listening")) return true;
   const isSame =
     report.phase === promise.phase &&
     report.ready === promise.ready &&

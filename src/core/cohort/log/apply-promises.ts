@@ -25,6 +25,7 @@ import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import { mayBreakEarly } from "../storage/early-break.ts";
 import { convertFormerVersions } from "../shared-volumes/former-versions.ts";
 import { activeRuns } from "../../../model/jobs/job-state.ts";
+import { applyOpenPorts } from "../versions/open-ports.ts";
 import { applyTies } from "../scheduling/data-ties.ts";
 
 type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
@@ -98,6 +99,7 @@ export function applyReports(draft: Draft, change: Change<"report">): void {
   for (const { node, reports } of change.batches)
     for (const report of reports) applyReport(draft, node, report);
   if (change.ties !== undefined) applyTies(draft, change.ties);
+  if (change.opened !== undefined) applyOpenPorts(draft, change.opened);
 }
 
 function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {

@@ -27,6 +27,7 @@ import type { DataMove } from "../scheduling/data-moves.ts";
 import type { StoreChange } from "../store/state.ts";
 import type { StorageChange } from "../storage/slot-storage.ts";
 import type { PrimaryMove, SecondaryChange } from "../storage/apply-roles.ts";
+import type { VersionPorts } from "../state.ts";
 import type { CopyFallback } from "../storage/forget-copies.ts";
 import type { Checkpoint } from "../../../model/history/chain.ts";
 import type { KeepCopy, VerifyCopies } from "../storage/apply-verification.ts";
@@ -206,6 +207,7 @@ export type LeaderChange =
         readonly reports: readonly InstanceReport[];
       }[];
       readonly ties?: Ties;
+      readonly opened?: VersionPorts;
     }
   /** Marks these promises as broken, which frees their slots immediately. */
   | {

@@ -56,6 +56,7 @@ export interface Draft {
   heldUpdate: CohortState["heldUpdate"];
   homes: CohortState["homes"];
   unnamedData: CohortState["unnamedData"];
+  openPorts: CohortState["openPorts"];
   copies: CohortState["copies"];
   closed: CohortState["closed"];
   startedSlots: CohortState["startedSlots"];
@@ -110,6 +111,7 @@ export function openDraft(
     heldUpdate: base.heldUpdate,
     homes: base.homes,
     unnamedData: base.unnamedData,
+    openPorts: base.openPorts,
     copies: base.copies,
     closed: base.closed,
     startedSlots: base.startedSlots,
@@ -194,7 +196,7 @@ export function closeDraft(draft: Draft): CohortState {
     awaits: draft.awaits,
     awaitedVersions: draft.awaitedVersions,
     heldUpdate: draft.heldUpdate,
-    ...omitUndefined({ locks: draft.locks, unnamedData: draft.unnamedData }),
+    ...omitUndefined({ locks: draft.locks, unnamedData: draft.unnamedData, openPorts: draft.openPorts }),
     homes: draft.homes,
     copies: draft.copies,
     ...(base.hadCopies === true || base.spec.template.copies !== undefined ? { hadCopies: true } : {}),

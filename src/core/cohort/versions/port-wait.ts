@@ -2,13 +2,18 @@
  * The port wait: decides which replicas become ready only once their port accepts connections, and how long
  * their nodes wait for the port.
  */
-import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import { openPortsMax, type PromiseTerms } from "../../../model/cohort/promise.ts";
 import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
-import { isRunning, type PromiseRecord } from "../state.ts";
+import { anyPort, type PortSpec, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { portsOf } from "../../../model/deployment/template.ts";
+import { claimsOfSpec } from "../../../model/ingress/claims.ts";
+import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
+import { openPortsOf } from "./open-ports.ts";
+import { isReturn, lastThatRan } from "./versions.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 
 /**
- * The longest wait for a port. With the trial period that follows (trial.ts), an update whose port never
+ * The longest wait for a port that was never open. With the trial period that follows (trial.ts), an update whose port never
  * opens still finishes within the CLI's one-minute wait.
  */
 export const portWaitMsMax = 30_000;
@@ -32,6 +37,52 @@ export function portWaitOf(
   const halfMs = Math.floor((spec.update?.readyWithinMs ?? readyWithinMsDefault) / 2);
   // An emulated program can take many times longer to open its port.
   return { portWaitMs: spec.template.runtime === "vm" ? halfMs : Math.min(portWaitMsMax, halfMs) };
+}
+
+/**
+ * Returns the ports without which a replica of an update is not ready: the ports that the last working version
+ * has opened, under their new numbers. An undo is compared with the earlier run of its own version.
+ */
+export function requiredPortsOf(
+  state: CohortState,
+  { templateHash }: PromiseRecord,
+): Pick<PromiseTerms, "requiredPorts"> {
+  const { rollout, spec } = state;
+  const { template } = spec;
+  const working = rollout?.hasRun === true ? { templateHash, template } : lastThatRan(rollout);
+  if (rollout?.isUnderWay !== true || working === undefined || templateHash !== state.templateHash) return {};
+  // These versions never fail, so their replicas would wait forever.
+  if (isReturn(rollout, templateHash) || template.restart === "never" || spec.job !== undefined) return {};
+  const open = openPortsOf(state, working.templateHash);
+  const [before, after] = [tcpPortsOf(working.template), tcpPortsOf(template)];
+  const renumbered = before
+    .filter(({ container }) => open.includes(container))
+    .flatMap((port) => successorOf(port, before, after)?.container ?? []);
+  const used = [
+    ...after.map(({ container }) => container),
+    ...claimsOfSpec(spec).flatMap(({ site }) => ("port" in site ? site.port : [])),
+  ];
+  const ports = new Set([...renumbered, ...used.filter((port) => open.includes(port))]);
+  // The first open port starts a warm replica's snapshot.
+  const requiredPorts = [...ports].slice(0, template.warm === true ? 1 : openPortsMax);
+  return requiredPorts.length === 0 ? {} : { requiredPorts };
+}
+
+function tcpPortsOf(template: ReplicaTemplate): readonly PortSpec[] {
+  return portsOf(template).filter(({ protocol }) => protocol === "tcp");
+}
+
+/** Returns the port with the same published number, or else with the same number, or else the first new port. */
+function successorOf(
+  { container, published = anyPort }: PortSpec,
+  before: readonly PortSpec[],
+  after: readonly PortSpec[],
+): PortSpec | undefined {
+  return (
+    after.find((one) => published !== anyPort && one.published === published) ??
+    after.find((one) => one.container === container) ??
+    after.find((one) => before.every((old) => old.container !== one.container))
+  );
 }
 
 /**

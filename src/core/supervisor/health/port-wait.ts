@@ -2,12 +2,20 @@
  * The default readiness check for a replica that has no probes, and is warm or replaces another. A process starts
  * some time before it listens, so the replica is ready only once a declared port accepts connections. The
  * process may never open the port, so after a timeout the replica counts as ready anyway, with a status
- * message that names the closed port.
+ * message that names the closed port. The ports that the last working version has opened have no timeout.
  */
 import { causeText } from "../../../model/causes/cause.ts";
 import type { Probe } from "../../../model/container/probe.ts";
 import type { Instant } from "../../machine.ts";
-import { updateContainerEntry, entryOf, setPartMessage, type Instance } from "../promises/instance.ts";
+import { openPortsMax } from "../../../model/cohort/promise.ts";
+import { portsOf } from "../../../model/deployment/template.ts";
+import {
+  updateContainerEntry,
+  updateEntry,
+  entryOf,
+  setPartMessage,
+  type Instance,
+} from "../promises/instance.ts";
 import type { Part, ProbeRun } from "../containers/part.ts";
 import { isWarm, warmWaitMs } from "../containers/warm-start.ts";
 
@@ -24,10 +32,30 @@ function waitMsOf({ entry: { terms } }: Instance): number | undefined {
   return terms.template.warm === true ? warmWaitMs : terms.portWaitMs;
 }
 
-/** Returns the TCP ports to wait for. One open port is enough. Empty if the container need not wait. */
-function awaitedPorts(instance: Instance, { template }: Part): readonly number[] {
-  if (waitMsOf(instance) === undefined || instance.entry.terms.template.networkMode === "none") return [];
-  const tcp = template.ports.filter(({ protocol }) => protocol === "tcp");
+export function addOpenPorts(instance: Instance, ports: readonly number[]): void {
+  const { openPorts: known = [], terms } = instance.entry;
+  // The limit must not drop a required port, or the wait would never end.
+  const required = [...known, ...ports].filter((port) => terms.requiredPorts?.includes(port) === true);
+  const openPorts = [...new Set([...required, ...known, ...ports])].slice(0, openPortsMax);
+  if (openPorts.some((port) => !known.includes(port))) updateEntry(instance, { openPorts });
+}
+
+/** Returns the container's required ports that have never been open. An undeclared port is the first container's. */
+function missingPorts({ entry: { terms, openPorts = [] } }: Instance, part: Part): readonly number[] {
+  const { template, requiredPorts = [] } = terms;
+  const isFirst = part.index === template.initContainers.length;
+  const isOwn = (port: number): boolean =>
+    part.template.ports.some(({ container }) => container === port) ||
+    (isFirst && portsOf(template).every(({ container }) => container !== port));
+  return requiredPorts.filter((port) => isOwn(port) && !openPorts.includes(port));
+}
+
+/** Returns the missing ports, or else the TCP ports of which one must open. Empty if the container need not wait. */
+function awaitedPorts(instance: Instance, part: Part): readonly number[] {
+  if (instance.entry.terms.template.networkMode === "none") return [];
+  const missing = missingPorts(instance, part);
+  if (missing.length > 0 || waitMsOf(instance) === undefined) return missing;
+  const tcp = part.template.ports.filter(({ protocol }) => protocol === "tcp");
   return [...new Set(tcp.map(({ container }) => container))];
 }
 
@@ -38,7 +66,7 @@ function probeAfter(failures: number, ports: readonly number[], periodMs: number
 }
 
 function formatPorts(ports: readonly number[]): string {
-  return `port ${ports.slice(0, listedPortsMax).join(" or ")}${ports.length > listedPortsMax ? " or another" : ""}`;
+  return `${ports.slice(0, listedPortsMax).join(" or ")}${ports.length > listedPortsMax ? " or another" : ""}`;
 }
 
 /**
@@ -56,6 +84,14 @@ export function beginPortWait(instance: Instance, part: Part, now: Instant): boo
 }
 
 export function portProbed(instance: Instance, part: Part, run: ProbeRun, now: Instant): void {
+  const { action } = run.probe;
+  if (run.successes > 0 && action.kind === "tcp") addOpenPorts(instance, [action.port]);
+  const missing = missingPorts(instance, part);
+  if (missing.length > 0) {
+    run.probe = probeAfter(run.failures, missing, awaitedPeriodMs);
+    if (run.successes > 0) updateStatus(instance, part, missing);
+    return;
+  }
   if (run.successes > 0) {
     part.probes = part.probes.filter((other) => other !== run);
     updateContainerEntry(instance, part, { ready: true, isPortSilent: false });
@@ -75,9 +111,12 @@ export function portProbed(instance: Instance, part: Part, run: ProbeRun, now: I
 function updateStatus(instance: Instance, part: Part, ports: readonly number[]): void {
   const portWaitMs = waitMsOf(instance) ?? 0;
   const ready = entryOf(instance, part).isPortSilent === true;
+  const named = `port ${formatPorts(ports)}`;
   const message = ready
-    ? causeText("ready-without-port", { ports: formatPorts(ports) })
-    : causeText("awaiting-port", { seconds: portWaitMs / 1_000, ports: formatPorts(ports) });
+    ? causeText("ready-without-port", { ports: named })
+    : missingPorts(instance, part).length > 0
+      ? causeText("not-listening", { ports: formatPorts(ports) })
+      : causeText("awaiting-port", { seconds: portWaitMs / 1_000, ports: named });
   updateContainerEntry(instance, part, { ready });
   if (ready || instance.sleep?.stage !== "waking") setPartMessage(instance, part, message);
 }

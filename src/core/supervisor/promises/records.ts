@@ -101,6 +101,8 @@ export interface PromiseEntry {
   readonly portsBeforeSleep?: readonly ListeningPort[];
   /** The TCP ports that were open only on a loopback address. */
   readonly loopbackPorts?: readonly number[];
+  /** As in `InstanceReport`. */
+  readonly openPorts?: readonly number[];
   /** The time from the first to the last new port in the last run. If absent, a wake waits for every port. */
   readonly lastPortMs?: number;
   /** The number of wakes in a row in which an awaited port opened only after the clients had passed. */

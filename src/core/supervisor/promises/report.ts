@@ -46,7 +46,7 @@ function reportOf(entry: PromiseEntry): InstanceReport {
     restarts: restartsOf(entry),
     ...omitUndefined({ exitCode, message }),
     sinceMs,
-    ...omitUndefined({ imageDigest, chosenPorts, network, sleep }),
+    ...omitUndefined({ imageDigest, chosenPorts, network, sleep, openPorts: entry.openPorts }),
     ...(problems.length === 0 || entry.desired === "released" ? {} : { problems }),
     ...(warnings.length > 0 && { warnings }),
     ...(unnamedData.length > 0 && { unnamedData }),

@@ -10,7 +10,7 @@ import type { PromiseEntry } from "../promises/records.ts";
 import type { ListeningPort } from "./protocol.ts";
 
 /** The start of Linux's default `ip_local_port_range`. */
-const ephemeralPortMin = 32_768;
+export const ephemeralPortMin = 32_768;
 const rememberedPortsMax = 64;
 export const portWatchMs = 500;
 /** The least time for which a wake waits for an undeclared port, unless another port has taken its place. */

@@ -1,12 +1,14 @@
 /**
  * Detects the address families that this node's replicas listen on. A process that listens only on IPv4
- * refuses IPv6 connections, so DNS must not return the replica's IPv6 address.
+ * refuses IPv6 connections, so DNS must not return the replica's IPv6 address. Also records the open TCP ports,
+ * which the deployment's next version has to open too.
  *
  * The kernel sends no notification when a process starts listening, so the sockets are polled with
  * exponential backoff, which resets on every change. Two consecutive polls must agree, because a process
  * opens its ports one by one.
  */
 import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
+import { ephemeralPortMin } from "../../../core/supervisor/sleep/listening.ts";
 import type { Instant } from "../../../core/machine.ts";
 import { addressFamilies, type AddressFamily } from "../../../model/network/endpoints.ts";
 import type { PromiseId } from "../../../model/ids.ts";
@@ -23,7 +25,7 @@ export interface ListenedFamiliesPorts {
   readonly logger: Logger;
   readonly fabric: Pick<Fabric, "listeners" | "families">;
   readonly runtime: Pick<ContainerRuntime, "listeners">;
-  readonly promiseTable: Pick<PromiseTableDriver, "entries" | "get" | "familiesSeen">;
+  readonly promiseTable: Pick<PromiseTableDriver, "entries" | "get" | "familiesSeen" | "portsSeen">;
 }
 
 const firstIntervalMs = 100;
@@ -99,11 +101,12 @@ export class ListenedFamilies {
       try {
         const { fabric } = this.#ports;
         const held = await fabric.families(watched.endpoint);
+        const listeners = await this.#listeners(promise, watched);
+        this.#recordPorts(promise, watched, listeners);
         // If the replica has an address in only one family, use that family and ignore the replica's sockets.
         // The sockets can mislead, because binding to the IPv6 wildcard succeeds even without an IPv6
         // address.
-        const families =
-          held.length === 1 ? held : familiesOf(await this.#listeners(promise, watched), watched.ports);
+        const families = held.length === 1 ? held : familiesOf(listeners, watched.ports);
         this.#record(promise, watched, families);
       } catch (error) {
         this.#ports.logger.debug("failed to list a replica's listening sockets", {
@@ -121,6 +124,18 @@ export class ListenedFamilies {
     // A VM has one container, which follows the init containers.
     const vm = entry?.terms.template.runtime === "vm" ? entry.containers.at(-1) : undefined;
     return (vm && runtime.listeners?.(vm.id, guestTimeoutMs)) ?? fabric.listeners(endpoint);
+  }
+
+  /** An undeclared port may be an ingress host's, unless the kernel has chosen its number. */
+  #recordPorts(promise: PromiseId, { ports }: Watched, listeners: readonly Listener[]): void {
+    const { promiseTable } = this.#ports;
+    const known = promiseTable.get(promise)?.report.openPorts ?? [];
+    const added = listeners
+      .filter(({ protocol, families }) => protocol === "tcp" && families.length > 0)
+      .map(({ port }) => port)
+      .filter((port) => port < ephemeralPortMin || ports.some(({ container }) => container === port))
+      .filter((port) => !known.includes(port));
+    if (added.length > 0) promiseTable.portsSeen(promise, added);
   }
 
   #record(promise: PromiseId, watched: Watched, families: readonly AddressFamily[] | undefined): void {

@@ -1,0 +1,140 @@
+/** A version that does not open a port that the last working version opened replaces no replica, and fails. */
+import { afterEach, expect, spyOn, test } from "bun:test";
+import { MemoryFabric } from "../../src/adapters/fabrics/memory-fabric.ts";
+import { MemoryProber } from "../../src/adapters/probers/memory-prober.ts";
+import { asCause } from "../../src/model/causes/cause.ts";
+import { defined } from "../../src/model/assert.ts";
+import type { DeploymentSpec, PortSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import { oldestProtocol, protocolVersions } from "../../src/model/fleet/protocol.ts";
+import type { DeploymentView } from "../../src/model/views.ts";
+import { keyOf, resultOf } from "../scheduling/harness.ts";
+import { agent, bootWorld, closeWorld, world } from "../storage/harness.ts";
+
+const key = keyOf("web");
+const inspect = (): Promise<DeploymentView> => resultOf(agent().deployments.inspect(key));
+const tcp = (container: number): PortSpec => ({ container, protocol: "tcp" });
+/** The ports on which a replica that starts now listens. */
+let listening: readonly number[] = [];
+let spies = new DisposableStack();
+
+afterEach(async () => {
+  spies.dispose();
+  await closeWorld();
+});
+
+async function boot(): Promise<void> {
+  spies = new DisposableStack();
+  const byEndpoint = new Map<string, readonly number[]>();
+  spies.use(
+    spyOn(MemoryFabric.prototype, "listeners").mockImplementation(async (id) =>
+      byEndpoint.getOrInsert(id, listening).map((port) => ({ port, protocol: "tcp", families: ["ipv4"] })),
+    ),
+  );
+  spies.use(
+    spyOn(MemoryProber.prototype, "probe").mockImplementation(async (action) => ({
+      isHealthy: listening.includes(action.port),
+      detail: asCause("asked"),
+    })),
+  );
+  await bootWorld({ seed: 1, nodes: 3 });
+}
+
+async function release(
+  ports: readonly PortSpec[],
+  open: readonly number[],
+  fields: Partial<DeploymentSpec> = {},
+): Promise<void> {
+  listening = open;
+  const requestId = `at ${world.clock.now()}`;
+  const template = singleContainer({ image: "web", command: [requestId], ports }, { stopTimeoutMs: 1_000 });
+  const update = { readyWithinMs: 80_000, ...fields.update };
+  const spec = { ...key, replicas: 2, template, ...fields, update };
+  await resultOf(agent().deployments.declare(spec, { requestId, createOnly: false }));
+  await world.run(15_000);
+}
+
+const published = (container: number): PortSpec => ({ ...tcp(container), published: 8_000 });
+const host = { programs: { "muster/entrance": [{ host: "example.org", port: 80 }] } };
+
+test.each([
+  ["the same port", [tcp(80)], [80], [tcp(80)], [8080], {}, 80],
+  ["the only replica's port", [tcp(80)], [80], [tcp(80)], [], { replicas: 1 }, 80],
+  ["one of two ports", [tcp(80), tcp(90)], [80, 90], [tcp(80), tcp(90)], [80], {}, 90],
+  ["a port with a new number", [tcp(80)], [80], [tcp(81)], [80], {}, 81],
+  ["a published port's new target", [published(80)], [80], [tcp(80), published(81)], [80], {}, 81],
+  ["a port that only a host names", [], [80], [], [], host, 80],
+])("the old replicas keep serving if a version does not open %s", async (...row) => {
+  const [, ports, open, nextPorts, nextOpen, fields, closed] = row;
+  await boot();
+  await release(ports, open, fields);
+  const before = (await inspect()).replicas.map(({ promise }) => promise);
+  await release(nextPorts, nextOpen, fields);
+  await world.run(90_000);
+  const { replicas, rollout } = await inspect();
+  expect(replicas.map(({ promise }) => promise)).toEqual(before);
+  expect(rollout?.failure?.cause).toEndWith(`nothing is listening on port ${closed}`);
+});
+
+test("with recreate, a version with a closed port is rolled back, also by a new leader", async () => {
+  await boot();
+  const fields = { update: { strategy: "recreate" } } as const;
+  await release([tcp(80)], [80], fields);
+  await release([tcp(80)], [], { ...fields, replicas: 0 });
+  await release([tcp(80)], [80], fields);
+  for (const node of world.live) world.killAgent(node);
+  for (const index of [1, 2, 3]) await world.startAgent(world.node(index));
+  await world.run(10_000);
+  await release([tcp(80)], [], fields);
+  await world.run(80_000);
+  expect((await inspect()).rollout?.failure?.cause).toEndWith("nothing is listening on port 80");
+});
+
+test.each([
+  ["no port was ever open", [tcp(80)], [], [tcp(80)], []],
+  ["its other port was never open", [tcp(80), tcp(90)], [80], [tcp(80), tcp(90)], [80]],
+  ["it adds a port that stays closed", [tcp(80)], [80], [tcp(80), tcp(90)], [80]],
+  ["it drops a port", [tcp(80), tcp(90)], [80, 90], [tcp(80)], [80]],
+  ["it opens the port's new number", [published(80)], [80], [published(81)], [81]],
+])("an update completes if %s", async (_, ports, open, nextPorts, nextOpen) => {
+  await boot();
+  await release(ports, open);
+  await release(nextPorts, nextOpen);
+  await world.run(45_000);
+  const { rollout, running } = await inspect();
+  expect([rollout?.version, rollout?.status, running]).toEqual([2, "done", 2]);
+});
+
+test("a failover of the working version does not wait for the port", async () => {
+  await boot();
+  await release([tcp(80)], [80]);
+  await release([tcp(80)], [80]);
+  await world.run(15_000);
+  listening = [];
+  const { replicas } = await inspect();
+  world.powerOff(
+    defined(
+      world.live.findLast(({ id }) => replicas.some(({ node }) => node === id)),
+      "a node",
+    ),
+  );
+  await world.run(15_000);
+  expect((await inspect()).running).toBe(2);
+});
+
+test("the open ports of a running version are logged once all nodes have protocol 7", async () => {
+  await boot();
+  const restartAs = async (versions: typeof protocolVersions): Promise<void> => {
+    world.killAgent(world.node(3));
+    world.node(3).protocolVersions = versions;
+    await world.startAgent(world.node(3));
+    await world.run(5_000);
+  };
+  const logged = () =>
+    world.live.flatMap((node) => node.agent?.cohorts() ?? []).map(({ state }) => state?.openPorts);
+  await restartAs([oldestProtocol, oldestProtocol]);
+  await release([tcp(80)], [80]);
+  expect(logged()).toEqual([undefined, undefined, undefined]);
+  await restartAs(protocolVersions);
+  expect(logged()[0]).toEqual([{ templateHash: (await inspect()).templateHash, ports: [80] }]);
+});
