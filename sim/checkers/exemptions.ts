@@ -42,9 +42,6 @@ export const exemptions = {
   "no damage that leaves no evidence": { row: volumes, voidedBy: "Silent damage" },
   "no restore of a plain volume": { row: "Plain volumes", voidedBy: "or its restore" },
 
-  "route during the search for a leaf set": { openFault: "a new agent keeps routes to dead machines" },
-  "route without an endpoint update": { openFault: "a new agent keeps routes to dead machines" },
-  "expired wait of clients": { openFault: "clients of a service without replicas stop waiting" },
   "failing replica kept by an update": { openFault: "an update without capacity keeps a crashing replica" },
   "conflict only in an agent's log": { openFault: "no command shows the conflict" },
   "image of a run-once replica": { openFault: "a replica runs another image than its version pins" },
@@ -52,7 +49,6 @@ export const exemptions = {
   "leaderless with all entries": { openFault: "a cohort needs a recovery although no entry is lost" },
   "unobserved creation": { openFault: "the checker misses short-lived states" },
   "unobserved deletion": { openFault: "the checker misses short-lived states" },
-  "write after its deadline": { openFault: "a leader accepts a write after its deadline" },
 } as const satisfies Record<string, Exemption>;
 
 export type ExemptionName = keyof typeof exemptions;

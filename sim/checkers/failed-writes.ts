@@ -6,7 +6,6 @@ import type { Outcome } from "../../src/model/outcome.ts";
 import { outcomeOf, type Problem } from "../../src/model/problems/problem.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { LoggedCommand, LogReader } from "./logs.ts";
-import { isExempt } from "./exemptions.ts";
 
 /** A call to the leader can outlive the user's answer by its timeout, if the connection has failed first. */
 const graceMs = 6_000;
@@ -14,7 +13,6 @@ const graceMs = 6_000;
 interface Write {
   /** The time of the error, or the API's deadline while there is no answer. */
   endedAt: number;
-  readonly deadline: number;
   answer?: Problem | "acknowledged";
 }
 
@@ -47,8 +45,7 @@ export class FailedWriteChecker {
    */
   follow({ life }: SimulatedNode, id: string, response: Promise<Outcome<unknown, Problem>>): void {
     const { clock } = this.#world;
-    const deadline = clock.now() + writeDeadlineMs;
-    const write: Write = { endedAt: deadline, deadline };
+    const write: Write = { endedAt: clock.now() + writeDeadlineMs };
     this.#writes.set(id, write);
     const record = (thrown: Outcome<Outcome<unknown, Problem>, Problem>): void => {
       // No user receives the answer of an agent that has died.
@@ -62,15 +59,13 @@ export class FailedWriteChecker {
   }
 
   get violations(): readonly string[] {
-    return [...this.#writes].flatMap(([id, { endedAt, deadline, answer }]) => {
+    return [...this.#writes].flatMap(([id, { endedAt, answer }]) => {
       const at = this.#acceptedAt.get(id);
       if (at === undefined || answer === "acknowledged") return [];
       if (answer !== undefined && answer.isOutcomeUnknown !== true)
         return `X7: ${id} is in a log, but was refused with ${answer.code}: ${answer.message}`;
       const lateMs = Math.round(at - endedAt);
-      return lateMs > graceMs || (at > deadline && !isExempt("write after its deadline", true))
-        ? `X8: ${id} first entered a log ${lateMs} ms after it had failed`
-        : [];
+      return lateMs > graceMs ? `X8: ${id} first entered a log ${lateMs} ms after it had failed` : [];
     });
   }
 

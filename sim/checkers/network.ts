@@ -1,8 +1,7 @@
 /**
  * Compares the overlay network's routes with the expected ones.
  *
- * - N1: a node stops routing to a node that it considers dead within `goneMs`. With a partial view, a
- *   new agent first searches for its leaf set, and keeps the previous agent's routes for up to `searchMs`.
+ * - N1: a node stops routing to a node that it considers dead within `goneMs`.
  * - N2: after convergence, every node reaches all others and has its own address block. Each service on a
  *   node has exactly the deployment's ready replicas and its allow list. A service with a published port or
  *   an alias exists on every node. All nodes agree on the open namespaces and the private deployments.
@@ -14,21 +13,17 @@ import { callersOf } from "../../src/model/deployment/programs.ts";
 import { endpointsOf } from "../../src/core/cohort/endpoints.ts";
 import { isRunning, type CohortState } from "../../src/core/cohort/state.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
-import type { Agent } from "../../src/node/agent.ts";
 import type { OverlayReplica } from "../../src/ports/overlay.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { WriteLedger } from "./writes.ts";
 import { isExempt } from "./exemptions.ts";
 
 const goneMs = 1_000;
-const searchMs = 10_000;
 
 export class NetworkChecker {
   readonly #world: World;
   /** When each route to a dead node was first seen. The key is the route's description from `deadTargets`. */
   readonly #since = new Map<string, number>();
-  /** When each agent was first seen. */
-  readonly #startedAt = new WeakMap<Agent, number>();
   readonly violations: string[] = [];
 
   constructor(world: World) {
@@ -37,32 +32,20 @@ export class NetworkChecker {
 
   check(): void {
     const now = this.#world.clock.now();
-    const wrong = new Set<string>();
-    for (const node of this.#world.live) {
-      const isSearching = this.#mayBeSearching(node, now);
-      for (const { text, hasEndpoints } of deadTargets(node)) {
-        if (isExempt("route of a paused agent", node.life.isStopped)) continue;
-        if (isExempt("route during the search for a leaf set", isSearching)) continue;
-        if (!isExempt("route without an endpoint update", !hasEndpoints)) wrong.add(text);
-      }
-    }
+    const wrong = new Set(
+      this.#world.live.flatMap((node) =>
+        deadTargets(node).filter(() => !isExempt("route of a paused agent", node.life.isStopped)),
+      ),
+    );
     for (const pair of this.#since.keys()) if (!wrong.has(pair)) this.#since.delete(pair);
     for (const pair of wrong)
       if (now - this.#since.getOrInsert(pair, now) > goneMs)
         this.violations.push(`${now.toFixed(1)} ms: N1: ${pair}`);
   }
-
-  #mayBeSearching({ agent }: SimulatedNode, now: number): boolean {
-    return agent?.discovery.isPartial === true && now < this.#startedAt.getOrInsert(agent, now) + searchMs;
-  }
 }
 
 /** Returns a node's routes to dead nodes. */
-function deadTargets({
-  agent,
-  name,
-  routes,
-}: SimulatedNode): readonly { text: string; hasEndpoints: boolean }[] {
+function deadTargets({ agent, name, routes }: SimulatedNode): readonly string[] {
   if (agent === undefined || routes.services.size === 0) return [];
   const dead = new Map(
     (agent.discovery.isPartial ? agent.discovery.sample() : agent.fleet.nodes()).flatMap(
@@ -74,12 +57,7 @@ function deadTargets({
       const other = dead.get(node);
       return other === undefined
         ? []
-        : [
-            {
-              text: `${name} routes ${service.name} to ${other}, which it considers dead`,
-              hasEndpoints: agent.endpointsDriver.current(service.deployment)?.endpoints !== undefined,
-            },
-          ];
+        : [`${name} routes ${service.name} to ${other}, which it considers dead`];
     }),
   );
 }
@@ -189,8 +167,9 @@ function servicesDifference(
       return `${name} allows [${allow}] to reach ${service.name}, expected [${deployment.allow}]`;
     if (is !== should) return `${name} routes ${service.name} to [${is}], expected [${should}]`;
     const { clientsWait = false } = service;
+    // Without a replica, clients wait only for the deployment's `waitMs`.
     const mayHaveExpired = service.replicas.length === 0 && !clientsWait;
-    if (clientsWait !== deployment.clientsWait && !isExempt("expired wait of clients", mayHaveExpired))
+    if (clientsWait !== deployment.clientsWait && !mayHaveExpired)
       return `${name} has clientsWait ${clientsWait} for ${service.name}, expected ${deployment.clientsWait}`;
   }
   for (const [deployment, { nodes }] of wanted)

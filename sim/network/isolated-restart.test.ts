@@ -1,6 +1,8 @@
 import { expect, test } from "bun:test";
+import { defined } from "../../src/model/assert.ts";
 import { pushPullMethod } from "../../src/node/fleet/membership/membership.ts";
 import { TransportError, type Transport } from "../../src/ports/transport.ts";
+import { NetworkChecker } from "../checkers/network.ts";
 import { agentOf } from "../storage/harness.ts";
 import { key, OneVolume } from "../storage/one-volume.ts";
 import { isolate } from "../workloads/exclusive.ts";
@@ -37,3 +39,32 @@ test("a restarted agent that is cut off before its first state exchange stops ro
   expect(await world.until(() => statusOfOther() === "dead", 4_000)).toBe(true);
   expect(await world.until(() => !routesToOther(), 1_000)).toBe(true);
 });
+
+test.each([
+  ["full", { nodes: 5 }],
+  ["partial", { nodes: 16, viewSize: 10 }],
+] as const)(
+  "a restarted agent without endpoints drops the inherited routes to dead members, with a %s view",
+  async (_view, options) => {
+    await using fleet = await OneVolume.empty(options);
+    const { world } = fleet;
+    await world.run(12_000);
+    const spec = { ...key, template: templateOf("shop", 0), replicas: 5, place: { perNode: 1 } };
+    await fleet.declare({ ...spec, guarantee: "exclusive" });
+    await world.until(() => world.running().length === 5, 10_000);
+    await world.run(3_000);
+    const { node } = defined(world.running()[0], "a replica");
+    const targets = () =>
+      [...node.routes.services.values()]
+        .flatMap(({ replicas }) => replicas)
+        .filter((one) => one.node !== node.id);
+    expect(targets()).toHaveLength(4);
+    const checker = new NetworkChecker(world);
+    world.killAgent(node);
+    isolate(world, node);
+    await world.startAgent(node);
+    await world.until(() => (checker.check(), false), 15_000, 250);
+    expect(checker.violations).toEqual([]);
+    expect(targets()).toEqual([]);
+  },
+);

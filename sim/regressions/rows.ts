@@ -24,6 +24,7 @@ import { restoredVoters } from "./restored-voters.ts";
 import { retries } from "./retries.ts";
 import { returningNodes } from "./returning-nodes.ts";
 import { reusedNames } from "./reused-names.ts";
+import { routes } from "./routes.ts";
 import { staleState } from "./stale-state.ts";
 import { trust } from "./trust.ts";
 import { voters } from "./voters.ts";
@@ -56,6 +57,7 @@ export const regressions: readonly Regression[] = [
   ...retries,
   ...returningNodes,
   ...reusedNames,
+  ...routes,
   ...staleState,
   ...trust,
   ...voters,

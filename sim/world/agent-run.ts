@@ -222,6 +222,7 @@ export function mortalOverlay(overlay: Overlay, life: AgentRun): Overlay {
       call(async () => overlay.setPrivateDeployments(deployments)),
     setNetworkIds: async (ids) => call(async () => overlay.setNetworkIds(ids)),
     setOpenNamespaces: async (namespaces) => call(async () => overlay.setOpenNamespaces(namespaces)),
+    setDeadBlocks: async (blocks) => call(async () => overlay.setDeadBlocks(blocks)),
     settled: async () => call(async () => overlay.settled()),
     leave: async () => call(async () => overlay.leave()),
     view: async () => call(async () => overlay.view()),

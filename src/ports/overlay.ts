@@ -318,6 +318,11 @@ export interface Overlay {
    */
   setPrivateDeployments(deployments: readonly DeploymentName[]): Promise<void>;
   /**
+   * Sets the blocks of dead nodes. The services and aliases that an earlier agent run has left, and that this run
+   * has not set, use no replica in these blocks. Has no effect after `settled`.
+   */
+  setDeadBlocks(blocks: readonly string[]): Promise<void>;
+  /**
    * Signals that the agent has declared the complete desired state since it started, so configuration left
    * from earlier agent runs may be removed.
    */

@@ -86,6 +86,41 @@ export function runOverlaySuite(name: string, setup: () => Promise<OverlayHarnes
       expect(await harness.routedAddresses()).toEqual([kept.ipv4]);
     });
 
+    test("inherited services and aliases avoid dead blocks, until the blocks return or the agent sets them", async () => {
+      const remote = (digit: string): OverlayService => {
+        const replica = {
+          replica: 0,
+          node: "2".repeat(32),
+          ipv6: "fd12:3456:1:2:3:4:0:2",
+          ipv4: "10.208.6.10",
+        };
+        return { ...serviceOf(digit), replicas: [replica] };
+      };
+      const local = await harness.overlay.setService(serviceOf("a"));
+      const [renewed, inherited] = [
+        await harness.overlay.setService(remote("b")),
+        await harness.overlay.setService(remote("c")),
+      ];
+      const backends = [...remote("b").replicas, ...serviceOf("a").replicas].map((one, at) => ({
+        ...one,
+        target: 81 + at,
+      }));
+      const alias = await harness.overlay.setAlias({
+        ...aliasOf("d", 80, 0),
+        ports: [{ port: 80, protocol: "udp", backends }],
+      });
+      const next = await harness.reopen();
+      await next.join(place);
+      await next.setDeadBlocks(["10.208.6.0/23"]);
+      expect(await harness.routedAddresses()).toEqual([local.ipv4]);
+      expect(new Set(await harness.mappedPorts())).toEqual(new Set([`${alias.ipv4} udp 80 82`]));
+      await next.setService({ ...remote("b"), replicas: [] });
+      await next.setDeadBlocks([]);
+      expect(await harness.routedAddresses()).toEqual([local.ipv4, inherited.ipv4].toSorted());
+      expect(await harness.routedAddresses()).not.toContain(renewed.ipv4);
+      expect(await harness.mappedPorts()).toEqual([`${alias.ipv4} udp 80 81`, `${alias.ipv4} udp 80 82`]);
+    });
+
     test("an alias keeps its own address, and its ports last until they are changed, removed or stale", async () => {
       const { overlay } = harness;
       const service = await overlay.setService(serviceOf("a"));

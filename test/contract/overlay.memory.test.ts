@@ -6,7 +6,11 @@ runOverlaySuite("memory", async () => {
   return {
     overlay: new MemoryOverlay({ routes }),
     reopen: async () => new MemoryOverlay({ routes }),
-    routedAddresses: async () => [...routes.services.values()].map(({ ipv4 }) => ipv4).toSorted(),
+    routedAddresses: async () =>
+      [...routes.services.values()]
+        .filter(({ replicas }) => replicas.length > 0)
+        .map(({ ipv4 }) => ipv4)
+        .toSorted(),
     waitingAddresses: async () =>
       [...routes.services.values(), ...routes.aliases.values()]
         .flatMap(({ ipv4, clientsWait }) => (clientsWait ? ipv4 : []))

@@ -258,6 +258,23 @@ describe.if(runsHere)("balancer", () => {
     expect(await balancer.reconcile()).toEqual([]);
   });
 
+  test("a restarted agent sends no connection of an inherited service to a dead node's block", async () => {
+    const replicas = [await rig.addReplica("far", 0, otherNode), await rig.addReplica("near", 1)];
+    const { ipv4 } = await balancer.setService({ ...service, replicas });
+    const next = await rig.open();
+    const caller = rig.caller(undefined);
+    const expectResponders = async (names: readonly string[]): Promise<void> => {
+      for (const host of [ipv4, service.ipv6])
+        expect(namesOf(await caller.request(`tcp ${host} 80 40`)).map((one) => one.split(" ")[0])).toEqual([
+          ...names,
+        ]);
+    };
+    await next.setDeadBlocks(["10.208.4.0/23"]);
+    await expectResponders(["near"]);
+    await next.setDeadBlocks([]);
+    await expectResponders(["far", "near"]);
+  });
+
   test("a restarted agent keeps existing services until it has received all of them", async () => {
     const a = await rig.addReplica("a", 0);
     const other = {

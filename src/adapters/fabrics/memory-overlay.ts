@@ -1,10 +1,12 @@
 /** An in-memory fake of the overlay. The simulator queries it to find where a connection would go. */
 import type { DeploymentId, DeploymentName, NodeId } from "../../model/ids.ts";
+import { contains, parseIpv4, parseIpv4Range } from "../../model/network/ipv4-range.ts";
 import type {
   Overlay,
   OverlayAlias,
   OverlayPeer,
   OverlayPlace,
+  OverlayReplica,
   OverlayService,
   OverlayView,
   ServicePlace,
@@ -46,9 +48,12 @@ export class MemoryRoutes {
 export class MemoryOverlay implements Overlay {
   readonly #routes: MemoryRoutes;
   readonly #configured = new Set<DeploymentId>();
+  /** The services and aliases as the previous agent run left them. */
+  readonly #inherited: Pick<MemoryRoutes, "services" | "aliases">;
 
-  constructor(ports: { readonly routes: MemoryRoutes }) {
-    this.#routes = ports.routes;
+  constructor({ routes }: { readonly routes: MemoryRoutes }) {
+    this.#routes = routes;
+    this.#inherited = { services: new Map(routes.services), aliases: new Map(routes.aliases) };
   }
 
   async join(place: OverlayPlace): Promise<void> {
@@ -109,6 +114,21 @@ export class MemoryOverlay implements Overlay {
 
   async setPrivateDeployments(deployments: readonly DeploymentName[]): Promise<void> {
     this.#routes.privateDeployments = deployments;
+  }
+
+  async setDeadBlocks(blocks: readonly string[]): Promise<void> {
+    const ranges = blocks.flatMap((block) => parseIpv4Range(block) ?? []);
+    const isLive = ({ ipv4 }: OverlayReplica): boolean =>
+      !ranges.some((range) => contains(range, { base: parseIpv4(ipv4) ?? 0, size: 1 }));
+    const { services, aliases } = this.#routes;
+    for (const [id, service] of this.#inherited.services)
+      if (services.has(id) && !this.#configured.has(id))
+        services.set(id, { ...service, replicas: service.replicas.filter(isLive) });
+    for (const [id, alias] of this.#inherited.aliases) {
+      const ports = alias.ports.map((port) => ({ ...port, backends: port.backends.filter(isLive) }));
+      if (aliases.has(id) && !this.#configured.has(id))
+        aliases.set(id, { ...alias, ports, replicas: alias.replicas.filter(isLive) });
+    }
   }
 
   async settled(): Promise<void> {

@@ -504,6 +504,7 @@ export class Network {
     try {
       if (isMembershipSettled) await namespaces.ensureLoaded();
       await this.#own.join();
+      await this.#cleanup.avoidDead(members, this.#peers, this.#own.block);
       // While the list of the fleet's members is incomplete, do not reconfigure the overlay's peers: the
       // kernel state from the previous agent run is more accurate than the persisted peer list.
       if (this.#arePeersSynced || !isMembershipSettled) return;

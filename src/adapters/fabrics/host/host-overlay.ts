@@ -211,6 +211,10 @@ export class HostOverlay implements Overlay {
     await this.#parts?.rules.setPrivateDeployments(deployments);
   }
 
+  async setDeadBlocks(blocks: readonly string[]): Promise<void> {
+    await this.#joined().balancer.setDeadBlocks(blocks);
+  }
+
   async settled(): Promise<void> {
     this.#isSettled = true;
     const { balancer, rules, tunnel } = this.#joined();

@@ -10,6 +10,7 @@
 import { join } from "node:path";
 import { defined } from "../../../../model/assert.ts";
 import type { DeploymentId, NodeId } from "../../../../model/ids.ts";
+import { serviceAddress } from "../../../../model/network/address.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import type {
@@ -23,6 +24,7 @@ import { netlinkFamily } from "../../../../linux/network/netlink.ts";
 import { freeRange } from "../kernel/uplink.ts";
 import { readIpv4Routes } from "../../../../linux/network/route-tables.ts";
 import { repairEach } from "../repair-steps.ts";
+import { inheritedSlots, withoutBlocks, type InheritedSlots } from "./inherited-backends.ts";
 import { ManagedTable, type NetfilterAccess } from "./managed-table.ts";
 import { PublishedPorts, type HostNetfilterAccess } from "./published-ports.ts";
 import { ServiceAddresses } from "./service-addresses.ts";
@@ -86,6 +88,9 @@ export class Balancer {
   readonly #aliasElements = new Map<string, AliasElements>();
   #place: BalancerNode | undefined;
   #isSettled = false;
+  /** Until `settled`: the slots as a previous agent run left them, and the services and aliases that were set since. */
+  #inherited: readonly InheritedSlots[] | undefined;
+  readonly #setIds = new Set<string>();
   /** Counts the changes of the desired state. Only such a change can leave elements for `#sweep`. */
   #changes = 0;
   #sweptChanges: number | undefined;
@@ -134,6 +139,7 @@ export class Balancer {
     const addresses = { ipv4, ipv6: service.ipv6 };
     const before = this.#slotsOf(addresses);
     this.#services.set(deployment, service);
+    if (!this.#isSettled) this.#setIds.add(deployment);
     this.#changes++;
     const slots = arrangeSlots(
       before[1],
@@ -176,6 +182,7 @@ export class Balancer {
     const elements = aliasElements(alias, ipv4, node);
     const before = this.#aliasElements.get(elements.address);
     this.#aliases.set(alias.id, alias);
+    if (!this.#isSettled) this.#setIds.add(alias.id);
     this.#changes++;
     this.#aliasElements.set(elements.address, elements);
     for (const changes of aliasChanges((set) => this.#fabric.of(set), elements, before))
@@ -214,9 +221,26 @@ export class Balancer {
     if (replicas.length > 0) await this.#connections.abandon(new Set(replicas.flatMap(hexPair)));
   }
 
+  /** Leaves out the replicas in these blocks from the services and aliases that only a previous agent run has set. */
+  async setDeadBlocks(blocks: readonly string[]): Promise<void> {
+    if (this.#isSettled) return;
+    const { fleetPrefix } = defined(this.#place, "the balancer, which must be joined before blocks are set");
+    const inherited = [...this.#addresses.all].flatMap(([id, ipv4]) =>
+      !this.#setIds.has(id) ? [hexPair({ ipv4, ipv6: serviceAddress(fleetPrefix, id) })] : [],
+    );
+    this.#inherited ??= inheritedSlots((set) => this.#fabric.of(set), inherited);
+    const owners = new Set(inherited.map(([ipv4]) => ipv4));
+    const changes = this.#inherited.flatMap((slots) =>
+      owners.has(slots.owner) ? withoutBlocks(slots, blocks) : [],
+    );
+    await this.#fabric.change("update the backends of a previous agent", changes);
+  }
+
   /** Signals that all services have been set, and removes leftover services of the previous agent run. */
   async settled(): Promise<void> {
     this.#isSettled = true;
+    this.#inherited = undefined;
+    this.#setIds.clear();
     this.#connections.scanSoon();
     await this.#sweep();
   }

@@ -72,6 +72,11 @@ export class ServiceAddresses {
     return ipv4;
   }
 
+  /** Each deployment or alias with its address. */
+  get all(): ReadonlyMap<DeploymentId, string> {
+    return this.#addresses;
+  }
+
   /** Records that the deployment's service was removed, which makes its address the last to be forgotten. */
   release(deployment: DeploymentId): void {
     const ipv4 = this.#addresses.get(deployment);
