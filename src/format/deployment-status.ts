@@ -446,6 +446,8 @@ function formatAdvice(deployment: DeploymentName, advice: Advice): string {
       return `${command} moves the data`;
     case "forget-data":
       return `or abandon the data: ${command}`;
+    case "confirm-off":
+      return `or, if the lost machines are off: ${command}`;
     case "keep-copy":
       return `if ${machine} has the right data, run ${command}`;
     case "list-runs":

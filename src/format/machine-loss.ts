@@ -193,6 +193,7 @@ function reasonOf({ cause, objects, detail, ...risk }: Risk): string {
     "plain-volume": `${volumesHave} one copy`,
     "host-data": `only that machine has the files in ${list}`,
     "image-data": `only that machine has the files in the image's VOLUME ${list}`,
+    "single-writer": `a replica waits until its machine is known to be off, because ${list === "" ? "it must not run twice" : `${list} must have one writer`}`,
     "one-copy": `${volumesHave} no second current copy`,
     secondary: `${list} has the second copy, but ${isUncertain ? "may be unable to" : "cannot"} take over`,
     "volumes-apart": `${volumesHave} their copies on different machines`,
@@ -229,6 +230,8 @@ function nextOf({ cause, objects, edits, needs }: Risk, sourceOf: SourceOf): str
       return `move the files into a volume with two copies; ${manualCommand("reference/volumes")} has the steps`;
     case "image-data":
       return `mount a volume with two copies there, or see ${manualCommand("reference/volumes")}`;
+    case "single-writer":
+      return `for an automatic failover, see ${manualCommand("guides/exclusive")}`;
     case "one-copy":
       return needs && "add a machine with enough disk space, or free that space";
     case "quorum":

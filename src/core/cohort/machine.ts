@@ -3,6 +3,7 @@
  * entries arrive as inputs, and new entries leave as proposals. Every Raft member applies entries, but only
  * the leader (`CohortLeader`) acts on them. The invariants are in docs/internals/protocols/cohort.md.
  */
+import { hasMovableWriters } from "../../model/storage/single-writer.ts";
 import { noCalendar, type Calendar } from "../../model/jobs/job.ts";
 import { helpsField } from "../../model/problems/advice.ts";
 import { defined, unreachable } from "../../model/assert.ts";
@@ -370,6 +371,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         asOf: state.index,
         ...omitUndefined({ place, sleep, private: state.spec.private }),
         ...(state.spec.disruption && { hasBudget: true }),
+        ...(hasMovableWriters(state) && { isSingleWriter: true }),
         ...(before.length === 0 ? {} : { groupsBefore: before }),
       },
       config: this.#config,

@@ -587,6 +587,7 @@ export function sameCohort(a: CohortRef, b: CohortRef): boolean {
     a.founder === b.founder &&
     placeText(a.place) === placeText(b.place) &&
     a.hasBudget === b.hasBudget &&
+    a.isSingleWriter === b.isSingleWriter &&
     formatSleep(a.sleep) === formatSleep(b.sleep) &&
     a.voters.length === b.voters.length &&
     voters(a).every((voter, i) => voter === theirs[i])

@@ -10,6 +10,7 @@ import { copiesEdits } from "./edits.ts";
 import { candidatesOf, distinct, machinesForQuorum, runningOn } from "./machines.ts";
 import type { FleetFacts, Risk, Subject } from "./risk.ts";
 import { deploymentsOf, keptVolumesOf, storedSharedVolumesOf } from "../storage/volumes.ts";
+import { hasMovableWriters, singlyWrittenOf } from "../storage/single-writer.ts";
 import { sharesBinds, tyingBindsOf, tyingImagePathsOf } from "../storage/replica-data.ts";
 
 export function dataRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
@@ -17,6 +18,7 @@ export function dataRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] 
   return [
     ...plainVolumeRisks(subject, fleet),
     ...otherDataRisks(subject),
+    ...singleWriterRisks(subject),
     ...[subject, ...owners].flatMap((one) => [
       ...copiesRisks(one, subject, fleet),
       ...quorumRisks(one, fleet),
@@ -60,6 +62,22 @@ function otherDataRisks(subject: Subject): readonly Risk[] {
     { ...common, cause: "image-data", objects: tyingImagePathsOf({ spec, unnamedData: view?.unnamedData }) },
   ];
   return risks.filter(({ objects }) => objects.length > 0);
+}
+
+function singleWriterRisks(subject: Subject): readonly Risk[] {
+  const { spec, view } = subject;
+  if (!hasMovableWriters({ spec, unnamedData: view?.unnamedData })) return [];
+  const nodes = runningOn(subject);
+  const isPartial = spec.replicas > 1 && nodes.length !== 1;
+  return [
+    {
+      cause: "single-writer",
+      nodes,
+      objects: singlyWrittenOf(spec),
+      edits: [],
+      ...(isPartial && { isPartial }),
+    },
+  ];
 }
 
 function dataNodesOf({ view }: Subject): readonly string[] {

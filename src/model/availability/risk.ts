@@ -27,6 +27,7 @@ export type RiskCause =
   | "plain-volume"
   | "host-data"
   | "image-data"
+  | "single-writer"
   | "one-copy"
   | "secondary"
   | "volumes-apart"

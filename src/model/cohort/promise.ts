@@ -225,6 +225,8 @@ export interface CohortRef {
   readonly sleep?: SleepPolicy;
   /** The spec has a disruption budget. A node cannot evaluate it, and therefore does not preempt the replica. */
   readonly hasBudget?: true;
+  /** The replica is a single writer, which another node may have taken over while this one was off. */
+  readonly isSingleWriter?: true;
   /** Lets a node with a partial view protect a replica before the deployment's endpoints arrive. */
   readonly private?: true;
   /** The earlier lineages whose promises the cohort has inherited. Undefined if there are none. */

@@ -22,6 +22,7 @@ export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
   resolve: "resolve",
   invite: "invite",
   "label-node": "node label",
+  "confirm-off": "recover --lost-are-off",
   "list-images": "image ls",
   "list-promises": "promises --node",
   "pull-image": "image pull",

@@ -15,6 +15,7 @@ export const fleetAdviceKinds = [
   "resolve",
   "invite",
   "label-node",
+  "confirm-off",
 ] as const;
 
 export const machineAdviceKinds = [

@@ -259,6 +259,13 @@ function obstacleProblem(
     return problem(obstacle, "person", { kind: "declare-anew" }, ...loadImageHelp(view, obstacle.image));
   const { nodeName } = obstacle;
   const deployment = deploymentName(view);
+  if (obstacle.kind === "data-away" && obstacle.isWriter === true)
+    return problem(
+      { ...obstacle, volumes: [] },
+      "attention",
+      { kind: "start-node", nodeName },
+      { kind: "confirm-off" },
+    );
   const outdatedOn = outdatedNodes(view, obstacle.replicas);
   const found = {
     ...obstacle,

@@ -27,8 +27,13 @@ export interface CommonRefusal {
 export const refusersMax = 100;
 
 export type Obstacle =
-  /** Replicas are waiting for the node that has their data. */
-  | { readonly kind: "data-away"; readonly nodeName: string; readonly replicas: readonly number[] }
+  /** Replicas are waiting for the node that has their data or, with `isWriter`, may still run them. */
+  | {
+      readonly kind: "data-away";
+      readonly nodeName: string;
+      readonly replicas: readonly number[];
+      readonly isWriter?: true;
+    }
   | {
       readonly kind: "data-refused";
       readonly nodeName: string;
@@ -100,6 +105,15 @@ export function awayDataAdvice(deployment: DeploymentName, nodeName: string): Ad
   };
 }
 
+/** Returns the hint for a silent node that may still run a single writer. */
+export function silentWriterAdvice(nodeName: string): AdviceCause {
+  const confirm: Advice = { kind: "confirm-off" };
+  return {
+    next: causeText("start-writer-node", { node: nodeName, command: commandOf(confirm) }),
+    helps: [confirm],
+  };
+}
+
 /** Returns the hint for data on a node that refuses its replica. */
 export function refusedDataAdvice(nodeName: string): AdviceCause {
   const list: Advice = { kind: "list-volumes" };
@@ -115,9 +129,10 @@ export function refusedDataAdvice(nodeName: string): AdviceCause {
 export function formatWaitingForData({
   replicas,
   nodeName,
+  isWriter,
 }: Extract<Obstacle, { readonly kind: "data-away" }>): Cause {
   const who = replicas.length === 1 ? `replica ${replicas[0]} waits` : `${replicas.length} replicas wait`;
-  return causeText("data-away", { who, node: nodeName });
+  return causeText(isWriter === true ? "writer-away" : "data-away", { who, node: nodeName });
 }
 
 export function storedWaitingUpdateText(details: readonly Cause[]): Cause {

@@ -235,6 +235,7 @@ export const cohortRefSchema = v.object({
   place: v.exactOptional(placeSchema),
   sleep: v.exactOptional(sleepSchema),
   hasBudget: v.exactOptional(v.literal(true)),
+  isSingleWriter: v.exactOptional(v.literal(true)),
   private: reachEntries.private,
   groupsBefore: v.exactOptional(v.pipe(v.array(groupIdSchema), v.maxLength(64))),
 });

@@ -59,7 +59,7 @@ export function schedulingReasonOf(is: ViewRules): Checked<UnschedulableReason> 
 export function obstacleOf(is: ViewRules): Checked<Obstacle> {
   const dataFields = { nodeName: text, replicas: v.array(is.count) };
   return v.union([
-    is.object({ kind: v.literal("data-away"), ...dataFields }),
+    is.object({ kind: v.literal("data-away"), ...dataFields, isWriter: optional(v.literal(true)) }),
     is.object({ kind: v.literal("data-refused"), ...dataFields, detail: text, isLasting: flag }),
     is.object({ kind: v.literal("no-image"), nodeName: text, image: optional(text), detail: text }),
     is.object({

@@ -49,6 +49,7 @@ import { chainBase, chainHead } from "../log/history-chain.ts";
 import { FleetSearch } from "../scheduling/fleet-search.ts";
 import { StandbyController } from "../standby/standby-controller.ts";
 import { deleteExportedHolder } from "../shared-volumes/exported-holder.ts";
+import { hasMovableWriters } from "../../../model/storage/single-writer.ts";
 import { Disruptions } from "../scheduling/disruptions.ts";
 
 type Input<Kind extends CohortInput["kind"]> = Extract<CohortInput, { readonly kind: Kind }>;
@@ -335,7 +336,9 @@ export class CohortLeader {
     if ((command.kind === "voters-changed" || isMoved) && this.#isSettled) this.#inquireAll(step);
     // A node that knows only the old epoch would give its promises to the losing lineage during an election.
     if (step.state.epoch !== before.epoch) this.#inquireAll(step);
-    // An inquiry also delivers `hasBudget` and the sleep policy.
+    // An inquiry also delivers `hasBudget`, `isSingleWriter` and the sleep policy.
+    if (before.spec !== step.state.spec && hasMovableWriters(before) !== hasMovableWriters(step.state))
+      this.#inquireAll(step);
     if (!before.spec.disruption !== !step.state.spec.disruption) this.#inquireAll(step);
     if (formatSleep(before.spec.sleep) !== formatSleep(step.state.spec.sleep)) this.#inquireAll(step);
   }

@@ -29,6 +29,8 @@ import { proposeEarlyBreaks, slotsUnderOldLease } from "../storage/early-break.t
 import { isStopInFlight, type Disruptions } from "../scheduling/disruptions.ts";
 import { OrderedStarts } from "../scheduling/ordered-slots.ts";
 import { isOutdated } from "../versions/kept-versions.ts";
+import { SingleWriters } from "../scheduling/single-writers.ts";
+import { joined } from "../scheduling/reasons.ts";
 import type { NodeId } from "../../../model/ids.ts";
 
 /** The components that the controller advances, and to which the leader also passes inputs. */
@@ -50,6 +52,7 @@ export class ReplicaController implements Controller {
   readonly #evictions = new Evictions();
   readonly #starts = new OrderedStarts();
   readonly #rebooting = new RebootingNodes();
+  readonly #writers = new SingleWriters();
   #observations: Observations = new Map();
   #deadline: Instant | undefined;
 
@@ -130,7 +133,11 @@ export class ReplicaController implements Controller {
     }
     const isDecided = trial.isProven || (scheduler.hasFailed && !scheduler.awaitsVolume);
     const leased = slotsUnderOldLease(step);
-    const empty = wanted.missing.filter((slot) => !kept.has(slot) && !leased.has(slot));
+    const writers = this.#writers.check(step, wanted.missing);
+    this.#waitFor(this.#writers);
+    const empty = wanted.missing.filter(
+      (slot) => ![kept, leased, writers.slots].some((set) => set.has(slot)),
+    );
     const filling = nextFilling(step.state, empty, {
       isDecided,
       isBlocked: (slot) => {
@@ -149,7 +156,7 @@ export class ReplicaController implements Controller {
         step.propose(needsFlag && change.kind === "award" ? { ...change, protectsData: true } : change),
     };
     const fillable = needsFlag && outdatedNodeNames(step.fleet, 7).length > 0 ? [] : filling.slots;
-    scheduler.advance(filled, fillable, preparation.reasons(step));
+    scheduler.advance(filled, fillable, joined(writers.reasons, preparation.reasons(step)));
     this.#waitFor(scheduler);
   }
 

@@ -40,6 +40,8 @@ export class ReportBatcher {
     this.#forgetGone(step.state);
     for (const report of reports) {
       const promise = ownOf(step.state, node, report.promise);
+      // An ack would let a rebooted node start the writer. The promise is about to be reinstated or released.
+      if (promise?.stage === "broken" && step.cohort.isSingleWriter && report.phase !== "stopped") continue;
       if (promise !== undefined && report.seq >= promise.seq) this.#ties.observe(report);
       if (promise !== undefined) this.#ports.observe(report);
       if (promise === undefined && report.phase !== "stopped") unknown.push(report.promise);

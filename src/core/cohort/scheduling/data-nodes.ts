@@ -7,7 +7,11 @@ import { causeText, joinCauses } from "../../../model/causes/cause.ts";
 import { helpsField } from "../../../model/problems/advice.ts";
 import { defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { awayDataAdvice, formatWaitingForData } from "../../../model/scheduling/unschedulable.ts";
+import {
+  awayDataAdvice,
+  formatWaitingForData,
+  silentWriterAdvice,
+} from "../../../model/scheduling/unschedulable.ts";
 import type { InstancePhase } from "../../../model/cohort/promise.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
@@ -140,6 +144,25 @@ export function waitingReasons(waiting: readonly BoundSlot[], fleet: KnownFleet,
         ...helpsField(helps),
         obstacles: [obstacle],
       };
+    }),
+  );
+}
+
+/** Returns one reason for each silent node that may still run a single writer. */
+export function writerReasons(waiting: readonly BoundSlot[], fleet: KnownFleet): Reasons {
+  const nodes = [...Map.groupBy(waiting, ({ node }) => node)].toSorted(([a], [b]) => (a < b ? -1 : 1));
+  return joined(
+    ...nodes.map(([node, slots]) => {
+      const replicas = slots.map(({ replica }) => replica);
+      const obstacle = {
+        kind: "data-away",
+        nodeName: nodeName(fleet, node),
+        replicas,
+        isWriter: true,
+      } as const;
+      const { next, helps } = silentWriterAdvice(obstacle.nodeName);
+      const lines = [joinCauses([formatWaitingForData(obstacle), next])];
+      return { key: `writer:${node}:${slots.length}`, lines, ...helpsField(helps), obstacles: [obstacle] };
     }),
   );
 }

@@ -94,6 +94,8 @@ export interface Instance {
   networkFailures: number;
   /** The lease that allows the instance to run. Undefined if the instance needs no lease. */
   lease: Lease | undefined;
+  /** Set for a single writer that was not running when the agent started, until a leader acks one of its reports. */
+  awaitsLeader?: boolean;
   /** Undefined if the replica never sleeps. */
   sleep: Sleep | undefined;
   /** Undefined if the replica has no volumes, or only plain directories. */

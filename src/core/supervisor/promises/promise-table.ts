@@ -325,6 +325,7 @@ export class PromiseTable {
     const instance = this.#instances.get(promise);
     if (instance === undefined || seq > instance.entry.seq) return;
     instance.ackedSeq = Math.max(instance.ackedSeq, seq);
+    instance.awaitsLeader &&= false;
     instance.needsVisit = true;
   }
 

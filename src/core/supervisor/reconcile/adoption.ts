@@ -61,6 +61,8 @@ export function adoptAll(
         const own = newestFirst((containersOf.get(entry.terms.id) ?? []).filter(belongsTo(instance, part)));
         for (const id of adopt(instance, part, own, now)) kept.add(id);
       }
+      if (entry.cohort.isSingleWriter === true)
+        instance.awaitsLeader = instance.parts.every(({ state }) => state.kind !== "running");
       return instance;
     });
   const strays: SweepTarget[] = [];

@@ -149,7 +149,8 @@ export class ReconcilePass {
       isBlocked: blocker !== undefined,
       blocker: blocker === undefined ? undefined : table.instances.get(blocker),
       isRestoring,
-      mayStart: halt === undefined && !isRestoring && mayStart(instance, this.#now),
+      mayStart:
+        halt === undefined && !isRestoring && instance.awaitsLeader !== true && mayStart(instance, this.#now),
     };
     const { mounts } = instance;
     if (mounts !== undefined) settleMounts(instance, mounts, pass);

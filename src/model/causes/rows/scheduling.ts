@@ -111,6 +111,8 @@ export const schedulingRows = {
   },
   "awaiting-nodes": "waits for {nodes:text}, where it ran",
   "data-away": "{who:text} for {node}, which has the data",
+  "writer-away": "{who:text} for {node}, because an earlier instance may still run",
+  "start-writer-node": "start {node} again or, if the lost machines are off, run {command:text}",
   "data-refused": "{who:text} data on {node}, which refuses: {reasons:causes}",
   "data-node-unfit": "{who:text} data on {node}, which is {misfit:text}",
   "start-data-node": {

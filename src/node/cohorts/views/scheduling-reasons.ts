@@ -5,6 +5,7 @@ import { isOccupying, type CohortState } from "../../../core/cohort/state.ts";
 import { unreachable } from "../../../model/assert.ts";
 import {
   awayDataAdvice,
+  silentWriterAdvice,
   storedFitNodeText,
   formatWaitingForData,
   type Obstacle,
@@ -48,7 +49,9 @@ function reasonsOf(state: CohortState, obstacles: readonly Obstacle[]): readonly
       case "no-image":
         return [{ replicas: 0, ...at, detail: obstacle.detail }];
       case "data-away": {
-        const { next } = awayDataAdvice(deploymentName(state.spec), nodeName);
+        const { next } = obstacle.isWriter
+          ? silentWriterAdvice(nodeName)
+          : awayDataAdvice(deploymentName(state.spec), nodeName);
         return [{ replicas: obstacle.replicas.length, ...at, detail: formatWaitingForData(obstacle), next }];
       }
       case "data-refused":

@@ -1,0 +1,150 @@
+/** A replica on a network volume, and each replica with `ordinals`, never runs twice. */
+import { expect, test } from "bun:test";
+import { defined } from "../../src/model/assert.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import { isolate } from "../workloads/exclusive.ts";
+import type { SimulatedNode } from "../world/world.ts";
+import { data, key, OneVolume, plainSpec } from "./one-volume.ts";
+
+const mounts = [{ ...data, remote: { type: "nfs", device: "10.0.0.9:/db" } }] as const;
+const writer = plainSpec(mounts);
+const updated = { ...writer, template: singleContainer({ image: "web", env: { VERSION: "2" }, mounts }) };
+const numbered: DeploymentSpec = { ...plainSpec([]), replicas: 3, ordinals: "stable" };
+
+async function start(spec: DeploymentSpec, nodes = 3): Promise<OneVolume> {
+  const fleet = await OneVolume.empty({ nodes, recoverAfterMs: 5_000 });
+  await fleet.world.run(12_000);
+  await fleet.apply(spec);
+  await fleet.world.run(15_000);
+  return fleet;
+}
+
+/** Returns the most instances that run at a time. */
+async function mostWithin({ world }: OneVolume, ms: number): Promise<number> {
+  let most = 0;
+  await world.until(() => (most = Math.max(most, world.running().length)) < 0, ms);
+  return most;
+}
+
+const promises = ({ world }: OneVolume) => world.running().map(({ promise }) => promise);
+const agentOf = (node: SimulatedNode) => defined(node.agent, "an agent");
+const otherThan = ({ world }: OneVolume, node: SimulatedNode) =>
+  defined(
+    world.live.find((one) => one !== node),
+    "another node",
+  );
+
+let requests = 0;
+async function declareOn({ world }: OneVolume, node: SimulatedNode, spec: DeploymentSpec): Promise<void> {
+  const options = { requestId: `w${++requests}`, createOnly: false };
+  const response = await world.settle(agentOf(node).deployments.declare(spec, options), 30_000);
+  expect(response).toMatchObject({ ok: true });
+}
+
+async function confirm({ world }: OneVolume): Promise<void> {
+  const response = await world.settle(agentOf(defined(world.live[0], "a node")).fleet.confirmOff(), 30_000);
+  expect(response).toMatchObject({ ok: true });
+}
+
+for (const [name, spec, nodes] of [
+  ["a writer", writer, 3],
+  ["a writer among five machines", writer, 5],
+  ["numbered replicas", numbered, 3],
+] as const)
+  test(`whichever machine is cut off, the instances of ${name} stay the same`, async () => {
+    await using fleet = await start(spec, nodes);
+    const before = promises(fleet);
+    for (const node of fleet.world.nodes) {
+      isolate(fleet.world, node);
+      expect(await mostWithin(fleet, 25_000)).toBe(spec.replicas);
+      fleet.world.net.healAll();
+      expect(await mostWithin(fleet, 40_000)).toBe(spec.replicas);
+      expect(promises(fleet)).toEqual(before);
+    }
+  });
+
+test("no change starts a second writer while the first one's machine is silent", async () => {
+  await using fleet = await start(writer);
+  const { node, promise } = defined(fleet.replica, "the writer");
+  isolate(fleet.world, node);
+  await fleet.world.run(15_000);
+  for (const spec of [updated, { ...updated, replicas: 0 }, updated]) {
+    await declareOn(fleet, otherThan(fleet, node), spec);
+    expect(await mostWithin(fleet, 10_000)).toBe(1);
+    expect(promises(fleet)).toEqual([promise]);
+  }
+  fleet.world.net.healAll();
+  expect(await mostWithin(fleet, 60_000)).toBe(1);
+  expect(promises(fleet)).toHaveLength(1);
+  expect(promises(fleet)).not.toEqual([promise]);
+});
+
+test("a machine that was cut off during an update starts no second writer as it returns", async () => {
+  await using fleet = await start(writer);
+  const { primary } = fleet;
+  isolate(fleet.world, otherThan(fleet, primary));
+  await fleet.world.run(15_000);
+  await declareOn(fleet, primary, updated);
+  expect(await mostWithin(fleet, 20_000)).toBe(1);
+  const before = promises(fleet);
+  fleet.world.net.healAll();
+  expect(await mostWithin(fleet, 60_000)).toBe(1);
+  expect(promises(fleet)).toEqual(before);
+});
+
+test("a writer waits for its dead machine until the confirmation, and does not restart when that machine boots", async () => {
+  await using fleet = await start(writer);
+  const { primary } = fleet;
+  fleet.world.powerOff(primary);
+  expect(await mostWithin(fleet, 30_000)).toBe(0);
+  expect((await fleet.view())?.unplaced.join()).toContain(
+    `replica 0 waits for ${primary.name}, because an earlier instance may still run; start ${primary.name} again or, if the lost machines are off, run muster recover --lost-are-off`,
+  );
+  await confirm(fleet);
+  expect(await fleet.replaced(undefined)).toBeLessThan(3_000);
+  const before = promises(fleet);
+  isolate(fleet.world, primary);
+  await fleet.world.startAgent(primary);
+  expect(await mostWithin(fleet, 10_000)).toBe(1);
+  fleet.world.net.healAll();
+  expect(await mostWithin(fleet, 30_000)).toBe(1);
+  expect(promises(fleet)).toEqual(before);
+});
+
+test("a writer starts again on its rebooted machine", async () => {
+  await using fleet = await start(writer);
+  const { node, promise } = defined(fleet.replica, "the writer");
+  fleet.world.powerOff(node);
+  await fleet.world.run(20_000);
+  await fleet.world.startAgent(node);
+  expect(await fleet.replaced(undefined)).toBeLessThan(8_000);
+  expect(promises(fleet)).toEqual([promise]);
+});
+
+test("a replaced writer's dead machine does not block an update after the confirmation has ended", async () => {
+  await using fleet = await start(writer, 5);
+  const other = otherThan(fleet, fleet.primary);
+  for (const node of [fleet.primary, other]) fleet.world.powerOff(node);
+  await confirm(fleet);
+  await fleet.replaced(undefined);
+  await fleet.world.startAgent(other);
+  await fleet.world.run(10_000);
+  await fleet.apply(updated);
+  expect(promises(fleet)).toHaveLength(1);
+});
+
+test("a clean shutdown moves a writer, which stops first", async () => {
+  await using fleet = await start(writer);
+  const { primary } = fleet;
+  const shutdown = fleet.world.shutDown(primary);
+  expect(await mostWithin(fleet, 20_000)).toBe(1);
+  await fleet.world.settle(shutdown, 100_000);
+  expect(fleet.primary).not.toBe(primary);
+});
+
+test("a replica that starts first in updates still fails over", async () => {
+  await using fleet = await start({ ...writer, update: { order: "start-first" } });
+  fleet.world.powerOff(fleet.primary);
+  expect(await fleet.replaced(undefined)).toBeLessThan(10_000);
+});
