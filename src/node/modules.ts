@@ -542,6 +542,7 @@ export class Modules {
       promiseTable,
       loaded,
       sharing,
+      peerImages: this.#imageSources.peerImages,
       cohorts: () => this.cohortMembers.all(),
     });
   }

@@ -60,6 +60,7 @@ describe.skipIf(isSkipped)("a pinned image of a registry", () => {
         peers: defined(fleet.peers.get(id), "peers"),
         discovery: {
           isPartial: false,
+          behind: () => [],
           serve: () => {},
           query: () => Promise.reject(new Error("a full view")),
         },

@@ -26,8 +26,7 @@ import type { MovedTags } from "./moved-tags.ts";
 import { copiesConflict } from "../../model/storage/copies-conflicts.ts";
 import { behindProblem, isBehind } from "../../model/fleet/protocol.ts";
 import { withoutOrder } from "../../model/deployment/stop-first.ts";
-
-const readTimeoutMs = 4_000;
+import { imageReader, type ImageReader } from "./image-reader.ts";
 
 export interface ImageVolumeOptions {
   /** The Compose services, as `NAMESPACE/NAME`. */
@@ -38,6 +37,7 @@ export interface ImageVolumeOptions {
   /** For a plan: the canonical names of the images that the apply will build first. */
   readonly unbuilt?: readonly string[];
   readonly tagsOf?: (spec: DeploymentSpec) => MovedTags;
+  readonly read?: ImageReader;
 }
 
 interface Conflict {
@@ -62,15 +62,7 @@ export function imageVolumeResolver(
   client: MusterClient,
   options: ImageVolumeOptions,
 ): (spec: DeploymentSpec, view: DeploymentView | undefined) => Promise<DeploymentSpec> {
-  const { resolved, unbuilt = [], tagsOf } = options;
-  const reads = new Map<string, Promise<Paths>>();
-  const read = async (reference: string): Promise<Paths> =>
-    (
-      await client
-        .withTimeout(readTimeoutMs)
-        .imagePorts(reference)
-        .catch(() => undefined)
-    )?.volumes?.filter((path) => parseTarget(path).ok);
+  const { resolved, unbuilt = [], tagsOf, read = imageReader(client) } = options;
   const pathsOf = ({ template }: DeploymentSpec, pins: readonly Pin[]): Promise<readonly Paths[]> =>
     Promise.all(
       template.containers.map(async ({ image, pull }) => {
@@ -79,7 +71,8 @@ export function imageVolumeResolver(
         const reference = referenceWith(pins, image);
         // A registry may have an unrelated image of this name.
         if (pull === "never" && reference === image && !(await isInFleet(client, image))) return undefined;
-        return reads.getOrInsertComputed(reference, read);
+        const summary = await read(reference);
+        return summary === "not-found" ? undefined : summary?.volumes?.filter((path) => parseTarget(path).ok);
       }),
     );
   return async (spec, view) => {
@@ -134,7 +127,7 @@ async function isInFleet(client: MusterClient, image: string): Promise<boolean> 
 }
 
 /** Returns whether the template is the current one, one that waits for its dependencies, or one that has failed. */
-async function isKnownVersion(
+export async function isKnownVersion(
   client: MusterClient,
   spec: DeploymentSpec,
   { spec: deployed, heldUpdate, rollout }: DeploymentView,

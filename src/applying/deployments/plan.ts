@@ -42,7 +42,7 @@ export async function planFrom(
   client: MusterClient,
   declared: Declared,
   options: ApplyOptions,
-  { specs, left, quota, sequence, tagsOf, notesOf }: Survey,
+  { specs, left, refusals: early, sequence, tagsOf, notesOf }: Survey,
 ): Promise<Plan> {
   const toPrune = options.prune === true ? left : [];
   const gone = new Set(toPrune.map(deploymentName));
@@ -52,7 +52,7 @@ export async function planFrom(
       ...view,
       spec: specs.find((spec) => deploymentName(spec) === deploymentName(view)) ?? view.spec,
     }));
-  const refusals = [...quota.refusals];
+  const refusals = [...early];
   const changes = new Map<DeploymentSpec, DeploymentChange>();
   /** The step of each deployment that gets a new version. */
   const steps = new Map<string, number>();

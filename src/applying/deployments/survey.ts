@@ -17,6 +17,8 @@ import { withKeptTemplate } from "./kept-templates.ts";
 import { deploymentsIn } from "../../model/deployment/declaration.ts";
 import { withImagePort } from "./image-ports.ts";
 import { imageVolumeResolver } from "./image-volumes.ts";
+import { imageReader } from "./image-reader.ts";
+import { missingImageErrors } from "./missing-images.ts";
 import { findOrphans } from "./orphans.ts";
 import { refuseUnfinishedData } from "../volumes/unfinished.ts";
 import { refuseOutdatedDependencies } from "./outdated-jobs.ts";
@@ -55,6 +57,8 @@ export interface Survey {
   readonly views: ReadonlyMap<string, DeploymentView>;
   readonly there: ExistingSpecs;
   readonly quota: WithinQuota;
+  /** The errors that prevent the whole apply. */
+  readonly refusals: readonly Error[];
   readonly sequence: Sequence;
   readonly hosts: HostSurvey;
   readonly tagsOf: (spec: DeploymentSpec) => MovedTags;
@@ -95,8 +99,14 @@ export async function survey(
   ]);
   const services = declared.services ?? declared.composed?.specs.map(deploymentName) ?? [];
   const tagsOf = await tagsOfSpecs(client, kept, views, options);
-  const withVolumes = imageVolumeResolver(client, { services, resolved: declared.resolved, unbuilt, tagsOf });
-  const specs = await Promise.all(kept.map((spec) => withVolumes(spec, views.get(deploymentName(spec)))));
+  const images = { services, resolved: declared.resolved, unbuilt, tagsOf, read: imageReader(client) };
+  const withVolumes = imageVolumeResolver(client, images);
+  const [specs, missingImages] = await Promise.all([
+    Promise.all(kept.map((spec) => withVolumes(spec, views.get(deploymentName(spec))))),
+    Promise.all(
+      kept.map((spec) => missingImageErrors(client, spec, views.get(deploymentName(spec)), images)),
+    ),
+  ]);
   const there = await readExistingSpecs(client, specs);
   await refuseChangedOwners(
     client,
@@ -147,7 +157,8 @@ export async function survey(
     ...lostAuthWarnings(before(spec), spec).map((reason) => ({ kind: "auth-removed", reason }) as const),
     ...(colocation.get(deploymentName(spec)) ?? []),
   ];
-  return { specs, left, views, there, quota, sequence, hosts, tagsOf, notesOf };
+  const refusals = [...missingImages.flat(), ...quota.refusals];
+  return { specs, left, views, there, quota, refusals, sequence, hosts, tagsOf, notesOf };
 }
 
 /** Reads the active deployments of `specs`. A job must not count as new after a failed read, or it could run again. */

@@ -139,7 +139,7 @@ async function earlyRefusals(
   found: Survey,
 ): Promise<Work["refusals"]> {
   const isAtomic = options.release?.isAtomic === true;
-  return (isAtomic ? await planFrom(client, declared, options, found) : found.quota).refusals;
+  return (isAtomic ? await planFrom(client, declared, options, found) : found).refusals;
 }
 
 /** An unchanged version keeps its images. Only a failed job gets those that its tags point to now. */

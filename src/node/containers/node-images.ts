@@ -2,6 +2,7 @@
  * The image API of this node: list, pull, load, save, push and remove. Also protects images that are in use
  * from removal.
  */
+import type { PeerImages } from "../images/peer-images.ts";
 import type { ImageEvent, ImagesApi, LoadOptions, PruneOptions } from "../../api/images.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { imagesOfVersions } from "../../core/cohort/versions/pins.ts";
@@ -43,6 +44,7 @@ export interface NodeImagesPorts {
   readonly clock: Clock;
   /** Undefined for an image store outside a fleet. */
   readonly loaded?: LoadedImages;
+  readonly peerImages?: Pick<PeerImages, "describe">;
   readonly sharing?: Pick<BlobSharing, "missing" | "holders">;
   readonly promiseTable: { entries(): Iterable<HeldImages> };
   /**
@@ -71,6 +73,7 @@ export class NodeImages implements ImagesApi {
   readonly #images: ImageStore & ImageExchange;
   readonly #clock: Clock;
   readonly #loaded: LoadedImages | undefined;
+  readonly #peerImages: NodeImagesPorts["peerImages"];
   readonly #sharing: NodeImagesPorts["sharing"];
   readonly #promiseTable: NodeImagesPorts["promiseTable"];
   readonly #cohorts: NodeImagesPorts["cohorts"];
@@ -82,6 +85,7 @@ export class NodeImages implements ImagesApi {
     this.#images = ports.images;
     this.#clock = ports.clock;
     this.#loaded = ports.loaded;
+    this.#peerImages = ports.peerImages;
     this.#sharing = ports.sharing;
     this.#promiseTable = ports.promiseTable;
     this.#cohorts = ports.cohorts;
@@ -116,7 +120,9 @@ export class NodeImages implements ImagesApi {
       return await withImageProblems(
         async () =>
           (await this.#loaded?.resolver.summary(reference)) ??
-          this.#images.summaryOf(reference, abort.signal),
+          this.#images
+            .summaryOf(reference, abort.signal)
+            .catch((error: unknown) => this.#summaryFromPeers(reference, error)),
       );
     } catch (error) {
       if (!abort.signal.aborted) throw error;
@@ -125,6 +131,15 @@ export class NodeImages implements ImagesApi {
     } finally {
       cancel();
     }
+  }
+
+  /** Keeps the registry's `not-found` only if no other node has the image either. */
+  async #summaryFromPeers(reference: string, error: unknown): Promise<ImageSummary> {
+    if (!(error instanceof ImageError) || error.info.code !== "not-found") throw error;
+    const found = (await this.#peerImages?.describe(reference)) ?? "none";
+    if (typeof found !== "string") return found;
+    const message = `${error.message}, unless it is on a machine that could not be asked`;
+    throw found === "none" ? error : new ProblemError({ code: "unreachable", message }, { cause: error });
   }
 
   async *pull(reference: string, { pull }: { readonly pull: PullPolicy }): AsyncGenerator<ImageEvent> {

@@ -5,7 +5,7 @@
 import type { Members } from "../../core/cohort/messages.ts";
 import type { NodePolicy } from "../../model/fleet/node-policy.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { Image } from "../../model/images/image.ts";
+import { imageSummaryOf, type Image, type ImageSummary } from "../../model/images/image.ts";
 import { mayUseImage, type PullAccess } from "../../model/images/pull-access.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import {
@@ -21,7 +21,7 @@ import type { Peers } from "../peers/peers.ts";
 export interface PeerImagesPorts {
   readonly images: ImageStore;
   readonly peers: Peers;
-  readonly discovery: Pick<Discovery, "isPartial" | "serve" | "query">;
+  readonly discovery: Pick<Discovery, "isPartial" | "serve" | "query" | "behind">;
   readonly fleet: () => Members;
   readonly clock: Clock;
 }
@@ -71,6 +71,24 @@ export class PeerImages {
       // This node's own login may have pulled the image, so a refused namespace must not get it through the copy.
       return { isPrivate: image.namespaces !== undefined || refused.length > 0 };
     });
+    ports.discovery.serve(methods.describeImage, ({ summary }) => summary !== undefined);
+    ports.peers.handle(methods.describeImage, async (_from, { reference }) =>
+      (await ports.images.find(reference)) === undefined
+        ? {}
+        : { summary: imageSummaryOf(await ports.images.inspect(reference)) },
+    );
+  }
+
+  /** Describes an image that another node has. Resolves to `none` only if all live nodes have responded. */
+  async describe(reference: string): Promise<ImageSummary | "none" | "unknown"> {
+    const { discovery, fleet } = this.#ports;
+    if (discovery.behind(7).length > 0) return "unknown";
+    const found = await discovery
+      .query(methods.describeImage, { reference }, { limit: 1, timeoutMs: findTimeoutMs })
+      .catch(() => undefined);
+    const isDead = (name: string): boolean => fleet().dead.some((node) => node.name === name);
+    const isComplete = found?.coverage === 1 && found.unreachable.every(isDead);
+    return found?.rows[0]?.response.summary ?? (isComplete ? "none" : "unknown");
   }
 
   /**

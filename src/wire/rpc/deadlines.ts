@@ -128,6 +128,7 @@ export const timings: Readonly<Record<keyof typeof methods, Timing>> = {
   findLoadedImage: "none",
   copyLoadedImage: "none",
   findPulledImage: "none",
+  describeImage: "none",
   keepImages: "none",
   releaseImages: "none",
   imagesChanged: "none",

@@ -11,6 +11,16 @@ export const imageCopyMethods = {
     request: v.object({ name: textSchema, digest: pinSchema.entries.digest, namespace: nameSchema }),
     response: v.object({ isPrivate: v.exactOptional(v.boolean()) }),
   },
+  /** The response is empty if the node lacks the image, whatever its origin. */
+  describeImage: {
+    name: "image.describe",
+    request: v.object({ reference: textSchema }),
+    response: v.object({
+      summary: v.exactOptional(
+        v.object({ exposedPorts: v.array(textSchema), volumes: v.exactOptional(v.array(textSchema)) }),
+      ),
+    }),
+  },
   keepImages: {
     name: "image.keep",
     request: v.object({

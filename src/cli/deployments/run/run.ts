@@ -2,6 +2,8 @@ import { networkFor, portNotes } from "../../../applying/deployments/notes/ports
 import { editorNotes } from "../../../applying/deployments/notes/editors.ts";
 import { surveyHosts } from "../../../applying/deployments/notes/ingress.ts";
 import { withImagePort } from "../../../applying/deployments/image-ports.ts";
+import { imageReader } from "../../../applying/deployments/image-reader.ts";
+import { missingImageErrors } from "../../../applying/deployments/missing-images.ts";
 import { imageVolumeResolver } from "../../../applying/deployments/image-volumes.ts";
 import { scrapeNotes } from "../../../applying/deployments/notes/scraping.ts";
 import { manifestText, shortManifest } from "../../../manifest/manifest-text.ts";
@@ -89,7 +91,10 @@ export function registerRun(program: Program, context: CliContext): void {
     }
     const client = connect(flags, context);
     const { spec: withPort } = await withImagePort(client, written);
-    const withVolumes = imageVolumeResolver(client, { formatTmpfs: (target) => `--tmpfs ${target}` });
+    const read = imageReader(client);
+    const [missing] = await missingImageErrors(client, withPort, undefined, { read });
+    if (missing !== undefined) throw missing;
+    const withVolumes = imageVolumeResolver(client, { read, formatTmpfs: (target) => `--tmpfs ${target}` });
     const spec = await withVolumes(withPort, undefined);
     await refuseUnfinishedData(client, [spec]);
     for (const text of await ownVolumeNotes(client, spec)) await note(text);

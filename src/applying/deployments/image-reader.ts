@@ -1,0 +1,19 @@
+/** Reads the summaries of an apply's images, each once. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { ImageSummary } from "../../model/images/image.ts";
+import { hasCode } from "../../model/problems/problem.ts";
+
+const readTimeoutMs = 4_000;
+
+/** Resolves to undefined if the image cannot be read in time. */
+export type ImageReader = (reference: string) => Promise<ImageSummary | "not-found" | undefined>;
+
+export function imageReader(client: MusterClient): ImageReader {
+  const reads = new Map<string, ReturnType<ImageReader>>();
+  const read: ImageReader = (reference) =>
+    client
+      .withTimeout(readTimeoutMs)
+      .imagePorts(reference)
+      .catch((error: unknown) => (hasCode(error, "not-found") ? "not-found" : undefined));
+  return (reference) => reads.getOrInsertComputed(reference, read);
+}
