@@ -1,3 +1,4 @@
+import { scale } from "../../applying/volumes/scale.ts";
 import { parseReplicas } from "../../manifest/values/fields.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -24,7 +25,7 @@ export function registerScale(program: Program, context: CliContext): void {
       const view = replicas === 0 ? undefined : await viewInProject(context, client, key);
       if (view !== undefined && isStopped(view.spec)) await refuseEditedFiles(context, client, [view]);
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
-      const response = await client.scale(key, replicas);
+      const response = await scale(client, key, replicas);
       await noteGitops([{ key, response }]);
       await showWrites(context, client, [{ kind: "deployment", key, response }], flags);
     });

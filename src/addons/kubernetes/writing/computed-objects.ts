@@ -1,4 +1,5 @@
 /** Writes to objects that are not stored: Nodes, replicas, and deployments that have no Kubernetes object. */
+import { scale } from "../../../applying/volumes/scale.ts";
 import * as v from "valibot";
 import { keyOf, type Diagnostic, type KubernetesObject, type ObjectKey } from "../../../kubernetes/object.ts";
 import { StatusError } from "../status-error.ts";
@@ -85,7 +86,7 @@ function actionFor(
     return () => client.setAvailability(name, patch.spec.unschedulable ? "cordoned" : "open");
   if (isWholeDeployment(live) && v.is(restartPatch, patch)) return () => client.restart({ namespace, name });
   if (isWholeDeployment(live) && v.is(scalePatch, patch))
-    return () => client.scale({ namespace, name }, patch.spec.replicas);
+    return () => scale(client, { namespace, name }, patch.spec.replicas);
   throw refusalOf(keyOf(live));
 }
 

@@ -2,6 +2,7 @@
  * The handlers for a page's non-streaming requests. A handler validates the request and makes its own API
  * call, and never forwards the request to the agent unchanged.
  */
+import { scale } from "../../../applying/volumes/scale.ts";
 import * as v from "valibot";
 import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
 import { readAtMost } from "../../../client/bounded-input.ts";
@@ -56,7 +57,7 @@ const handlers: { readonly [Name in keyof PageRequests]: Handler<PageRequests[Na
   scale: handlerOf(
     "change",
     v.object({ ...namedEntries, replicas: countSchema }),
-    async (client, key, { replicas }) => (await client.scale(key, replicas)).notes,
+    async (client, key, { replicas }) => (await scale(client, key, replicas)).notes,
   ),
   restart: handlerOf(
     "change",

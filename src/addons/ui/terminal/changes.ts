@@ -1,5 +1,6 @@
 /** Sends a confirmed change, as `muster scale`, `muster restart` and `muster rollout undo` do. */
 import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
+import { scale } from "../../../applying/volumes/scale.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { counted } from "../../../format/counting.ts";
@@ -20,7 +21,7 @@ export async function sendChange(client: MusterClient, change: Change | ReleaseU
   if (change.kind === "undo") return sendUndo(client, change);
   if (change.kind === "scale") {
     const [warning] = await managementNotes(client, key);
-    const { desired, notes } = await client.scale(key, change.to);
+    const { desired, notes } = await scale(client, key, change.to);
     return noticeOf(`${label} is scaled to ${counted(desired, "replica")}.`, notes, warning);
   }
   const { pins } = await tagsOfRestart(client, key, {});

@@ -268,6 +268,15 @@ test("a user in another file groups and constrains the volumes, until it drops a
   expect((await holder("uploads")).place).toEqual({ on: ["zone!=x"] });
 });
 
+test("scale updates the capacity that a volume seeks, as apply does", async () => {
+  const file = (replicas: number): string =>
+    volume("uploads") + user("web", ["uploads"], `replicas: ${replicas}, resources: {memory: 32Mi}`);
+  await apply(file(1));
+  expect(await run("scale web 3", undefined)).not.toContain("note");
+  expect((await holder("uploads")).holder?.userResources?.memoryBytes).toBe(3 * 2 ** 25);
+  await run("plan -f -", file(3));
+});
+
 test("exported manifests change nothing", async () => {
   const file = project(`${copies}, x-muster-storage: 1Gi, x-muster-sync-every: off`, ...both);
   await apply(file);
