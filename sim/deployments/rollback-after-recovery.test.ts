@@ -10,24 +10,28 @@ import { failingTemplate, templateOf } from "../workloads/profile.ts";
 import { lanLink, World } from "../world/world.ts";
 
 const key = { namespace: "default", name: "web" };
+const options = { runtimeFailures: 0, log: logDefaults, recoverAfterMs: 3_000 };
+const deploymentsOf = (world: World) => defined(world.live[0]?.agent, "an agent").deployments;
+
+async function declare(world: World, template: ReplicaTemplate, requestId: string): Promise<void> {
+  const asked = deploymentsOf(world).declare(
+    { ...key, replicas: 1, template },
+    { requestId, createOnly: false },
+  );
+  expect(await world.settle(asked, 10_000)).toMatchObject({ ok: true });
+}
 
 /**
  * Declares a second version, loses all voters `afterMs` later, and returns the deployment a minute after
  * that. A third version is declared at the recovery, before its replica can start.
  */
 async function afterTheLoss(second: ReplicaTemplate, afterMs: number, third?: ReplicaTemplate) {
-  const options = { runtimeFailures: 0, log: logDefaults, recoverAfterMs: 3_000 };
   const world = new World({ seed: 3, nodes: 5, link: lanLink, ...options });
-  const deployments = () => defined(world.live[0]?.agent, "an agent").deployments;
-  const declare = async (template: ReplicaTemplate, requestId: string) => {
-    const asked = deployments().declare({ ...key, replicas: 1, template }, { requestId, createOnly: false });
-    expect(await world.settle(asked, 10_000)).toMatchObject({ ok: true });
-  };
   try {
     await world.boot();
-    await declare(templateOf("web", 1), "first");
+    await declare(world, templateOf("web", 1), "first");
     await world.run(15_000);
-    await declare(second, "second");
+    await declare(world, second, "second");
     await world.run(afterMs);
     for (const node of world.live) if (node.agent?.cohorts().length !== 0) world.powerOff(node);
     if (third !== undefined) {
@@ -36,11 +40,11 @@ async function afterTheLoss(second: ReplicaTemplate, afterMs: number, third?: Re
         () => world.live.some(({ agent }) => agent?.cohorts().some(({ isLeader }) => isLeader)),
         60_000,
       );
-      await declare(third, "third");
+      await declare(world, third, "third");
       world.runtimeFailures = 0;
     }
     await world.run(60_000);
-    const response = await world.settle(deployments().inspect(key), 10_000);
+    const response = await world.settle(deploymentsOf(world).inspect(key), 10_000);
     const view = defined(response?.ok === true ? response.value : undefined, "a view");
     expect([view.epoch, view.running, world.failures]).toEqual([2, 1, []]);
     return view;
@@ -59,6 +63,29 @@ test("a version that was already stable is not subject to rollback again", async
   const { spec, rollout } = await afterTheLoss(templateOf("web", 2), 20_000);
   expect(spec.template).toEqual(templateOf("web", 2));
   expect(rollout?.former ?? []).toEqual([]);
+});
+
+test("a recovered version that never ran is no target for a rollback", async () => {
+  const world = new World({ seed: 3, nodes: 5, link: lanLink, ...options });
+  try {
+    await world.boot();
+    await declare(world, failingTemplate(), "first");
+    await world.run(15_000);
+    for (const node of world.live) if (node.agent?.cohorts().length !== 0) world.powerOff(node);
+    await world.run(60_000);
+    await declare(world, { ...failingTemplate(), stopTimeoutMs: 1_234 }, "second");
+    await world.run(60_000);
+    const response = await world.settle(deploymentsOf(world).inspect(key), 10_000);
+    expect(response).toMatchObject({
+      value: {
+        epoch: 2,
+        spec: { template: { stopTimeoutMs: 1_234 } },
+        rollout: { former: [{ outcome: "replaced" }] },
+      },
+    });
+  } finally {
+    await world.close();
+  }
 });
 
 test("a failing version is rolled back if it was applied before the recovered version ran again", async () => {

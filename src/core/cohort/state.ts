@@ -227,6 +227,7 @@ export function protocolOfState(state: CohortState): number {
   return Math.max(
     protocolOfSpec(spec),
     state.unnamedData === undefined ? 0 : 7,
+    rollout?.isRecovered === true ? 7 : 0,
     ...activeRuns(state.job).map(({ settings }) => protocolOfJob(settings)),
     heldUpdate === undefined ? 0 : protocolOfSpec(heldUpdate.spec),
     ...templates.values().map(protocolOfTemplate),

@@ -92,7 +92,10 @@ export async function recoverCohort(
   const { record, newest, remains } = left;
   const known =
     newest === undefined
-      ? defined(declaredState(record), "the spec in the cohort record")
+      ? defined(
+          declaredState(record, ports.discovery.behind(7).length === 0),
+          "the spec in the cohort record",
+        )
       : withRuns(stateIn(newest.state), record, newest.node);
   const named = {
     ...ports,

@@ -433,6 +433,7 @@ const rolloutSchema = v.object({
   declaredMs: millisSchema,
   isUnderWay: v.boolean(),
   hasRun: v.exactOptional(v.literal(true)),
+  isRecovered: v.exactOptional(v.literal(true)),
   isPaused: v.exactOptional(v.literal(true)),
   aroundCopies: v.exactOptional(
     v.object({

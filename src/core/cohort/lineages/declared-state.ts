@@ -14,8 +14,11 @@ import { initialCohortState } from "../bootstrap.ts";
 import type { CohortState } from "../state.ts";
 import { wantedSlots } from "../slots.ts";
 
-/** Returns the state that the cohort record preserves, or undefined if the record has no declaration. */
-export function declaredState(record: CohortRecord): CohortState | undefined {
+/**
+ * Returns the state that the cohort record preserves, or undefined if the record has no declaration.
+ * `marksRecovery` requires that all nodes have protocol 7.
+ */
+export function declaredState(record: CohortRecord, marksRecovery = true): CohortState | undefined {
   const { group, deployment, epoch, founder, voters, declaration, ancestry } = record;
   if (declaration === undefined) return undefined;
   const { spec, templateHash, specVersion, declaredMs } = declaration;
@@ -34,8 +37,15 @@ export function declaredState(record: CohortRecord): CohortState | undefined {
   });
   return {
     ...state,
-    // The record does not say whether the replicas ran. If the next version fails, this one is the best guess.
-    rollout: { version: 1, declaredMs, isUnderWay: false, former: [] },
+    // The record does not say whether the replicas ran, so a service's version is tried again.
+    rollout: {
+      version: 1,
+      declaredMs,
+      former: [],
+      ...(marksRecovery && spec.job === undefined
+        ? { isUnderWay: true, isRecovered: true }
+        : { isUnderWay: false }),
+    },
     ...(declaration.fallback === undefined ? {} : onTrial(state, declaration.fallback)),
     ...(spec.ordinals === "ordered" && { startedSlots: wantedSlots(state) }),
     ...omitUndefined({

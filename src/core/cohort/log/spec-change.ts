@@ -150,6 +150,13 @@ function isFullyRolledOut(draft: Draft, ran: ReadonlySet<number> = new Set()): b
   return isAlone && 2 * new Set([...ran, ...running]).size >= draft.spec.replicas;
 }
 
+/** Returns whether a replica fits nowhere, needs a change, has exited, or runs without being ready. */
+function hasTrouble({ unplaced, promises }: Draft): boolean {
+  const isUnwell = ({ phase, ready, exitCode, containers }: PromiseRecord): boolean =>
+    exitCode !== undefined || (phase === "running" && !ready) || containers.some((one) => one.needsChange);
+  return unplaced.key !== "" || promises.values().filter(isServing).some(isUnwell);
+}
+
 function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: SpecChange): Rollout {
   const before = draft.rollout ?? firstRollout(draft);
   const { version, declaredMs, isUnderWay, isPaused } = before;
@@ -157,7 +164,8 @@ function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: Spe
   const hasFailed = failed?.templateHash === draft.templateHash;
   // A version that runs in at least half of the replicas counts as working even during its monitoring period,
   // because a user may apply the next version before that period ends.
-  const hasRun = !isUnderWay || before.hasRun === true || isFullyRolledOut(draft);
+  const isPresumed = before.isRecovered === true && !hasTrouble(draft);
+  const hasRun = !isUnderWay || before.hasRun === true || isPresumed || isFullyRolledOut(draft);
   const { missing, ...template } = draft.spec.template;
   // A version that could not start without what it lacked is no target for a rollback.
   const isIncomplete = missing !== undefined && isStopped(draft.spec);

@@ -52,8 +52,9 @@ export function applyFailed(
 
 /** Completes the rollout: the desired version has run for a while in all scheduled replicas. */
 export function applySettled(draft: Draft, { templateHash }: Change<"settled">): void {
-  const { rollout, spec } = draft;
-  if (rollout?.isUnderWay !== true || templateHash !== draft.templateHash) return;
+  if (draft.rollout?.isUnderWay !== true || templateHash !== draft.templateHash) return;
+  const { spec } = draft;
+  const { isRecovered: _isRecovered, ...rollout } = draft.rollout;
   // Republish the cohort record without its fallback version.
   if (fallbackOf(draft) !== undefined) draft.charterVersion += 1;
   const { failure, ...rest } = rollout;

@@ -42,6 +42,8 @@ export interface Rollout extends Version {
   readonly isUnderWay: boolean;
   /** The version has run before and is being restored. */
   readonly hasRun?: true;
+  /** The version comes from a cohort record. Until its trial ends, it counts as working unless its replicas do not. */
+  readonly isRecovered?: true;
   /** The rollout is paused. */
   readonly isPaused?: true;
   /**

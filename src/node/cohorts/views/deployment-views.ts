@@ -344,6 +344,7 @@ function rolloutView(state: CohortState): RolloutView {
     isPaused,
     isUnderWay,
     hasRun: _hasRun,
+    isRecovered: _isRecovered,
     aroundCopies: _aroundCopies,
     former,
     failure,
