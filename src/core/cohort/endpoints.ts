@@ -22,13 +22,15 @@ import { volumeNodesOf } from "./shared-volumes/volume-nodes.ts";
 import { machineAccessOf } from "../../model/permissions/machine-access.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
 import { documentAliasFields } from "../../model/storage/document-cohort.ts";
+import { withCommonPorts } from "./versions/renumbered-ports.ts";
 import { isOutdated } from "./versions/kept-versions.ts";
 
 /**
  * Returns the endpoint list. Replicas that are being released or deleted are omitted, so that clients stop
  * using them before they stop.
  */
-export function endpointsOf(state: CohortState): DeploymentEndpoints {
+export function endpointsOf(actual: CohortState): DeploymentEndpoints {
+  const state = withCommonPorts(actual);
   const { deployment, group, epoch, index, declaredMs, spec, status } = state;
   const replicas: ReplicaEndpoint[] = [];
   if (status === "active")
@@ -43,7 +45,7 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
     index,
     declaredMs,
     ports: allPortsOf(spec),
-    ...portsClaimedField(state),
+    ...portsClaimedField(actual),
     ...reachOf(spec),
     ...documentAliasFields(spec),
     ...forPrograms(state),
@@ -53,7 +55,7 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
     ...omitUndefined({ failover: spec.failover }),
     ...(heldVolumesOf(spec.template).length > 0 && { followsVolume: true }),
     ...(status === "active" && replicas.length === 0 ? progressOf(state) : {}),
-    version: listedVersion(state),
+    version: listedVersion(actual),
     ...omitUndefined({ volumeNodes: volumeNodesOf(state) }),
     replicas: replicas.sort((a, b) => a.replica - b.replica),
   };

@@ -110,9 +110,10 @@ export function earlierHolderWarnings(
     }));
 }
 
-/** Warns that a new target port also applies to the old pods. Kubernetes resolves a port's name in each pod. */
+/** Warns that the pods of a headless Service all stay listed, although only some of them have a new target port. */
 export function movedPortWarnings({ key, spec, before }: DeploymentChange): readonly Diagnostic[] {
-  if (before === undefined || before.running === 0) return [];
+  if (before === undefined || before.running === 0 || spec.aliasMaps?.some(({ each }) => each) !== true)
+    return [];
   const [old, updated] = [before.spec, spec].map(({ template }) =>
     portsOf(template).map((one) => one.container),
   );
@@ -122,7 +123,7 @@ export function movedPortWarnings({ key, spec, before }: DeploymentChange): read
       const wanted = (alias && targetOf(alias, port, protocol)) ?? target;
       return wanted !== target && updated?.includes(wanted) && !old?.includes(wanted);
     });
-    const message = `service/${name} stops using port ${moved?.target} at once, so connections to the old pods fail during the update; to avoid that, first listen on both ports`;
+    const message = `service/${name} stops using port ${moved?.target} for all pods at once, so some connections fail during the update; to avoid that, first listen on both ports`;
     return moved === undefined ? [] : [{ severity: "warning", object: key, path: ["spec"], message }];
   });
 }

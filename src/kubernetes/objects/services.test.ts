@@ -95,12 +95,15 @@ test("an editor cannot publish a privileged port through an alias", async () => 
   expect(await client.deployments("shop")).toEqual([]);
 });
 
-test("a new number for a named target port gets a warning", async () => {
+test("a new number for a named target port gets a warning only beside a headless Service", async () => {
   const web = (port: number) => deployment("web", `ports: [{name: http, containerPort: ${port}}]`);
   await apply(
     web(81),
     object("Service", "web", "spec: {selector: {app: web}, ports: [{port: 80, targetPort: http}]}"),
   );
   await waitFor("a replica runs", async () => (await client.inspect(key("web"))).running > 0);
-  expect((await attempt(node, web(82))).errors).toContain("stops using port 81");
+  expect((await attempt(node, web(82))).errors).not.toContain("stops using");
+  await apply(object("Service", "peers", "spec: {clusterIP: None, selector: {app: web}}"));
+  await waitFor("a replica runs", async () => (await client.inspect(key("web"))).running > 0);
+  expect((await attempt(node, web(83))).errors).toContain("stops using port 82");
 });

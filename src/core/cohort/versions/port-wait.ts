@@ -4,11 +4,12 @@
  */
 import { openPortsMax, type PromiseTerms } from "../../../model/cohort/promise.ts";
 import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
-import { anyPort, type PortSpec, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
 import { claimsOfSpec } from "../../../model/ingress/claims.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { openPortsOf } from "./open-ports.ts";
+import { successorOf } from "./renumbered-ports.ts";
 import { isReturn, lastThatRan } from "./versions.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 
@@ -54,12 +55,11 @@ export function requiredPortsOf(
   // These versions never fail, so their replicas would wait forever.
   if (isReturn(rollout, templateHash) || template.restart === "never" || spec.job !== undefined) return {};
   const open = openPortsOf(state, working.templateHash);
-  const [before, after] = [tcpPortsOf(working.template), tcpPortsOf(template)];
-  const renumbered = before
+  const renumbered = tcpPortsOf(working.template)
     .filter(({ container }) => open.includes(container))
-    .flatMap((port) => successorOf(port, before, after)?.container ?? []);
+    .flatMap((port) => successorOf(port, working.template, template)?.container ?? []);
   const used = [
-    ...after.map(({ container }) => container),
+    ...tcpPortsOf(template).map(({ container }) => container),
     ...claimsOfSpec(spec).flatMap(({ site }) => ("port" in site ? site.port : [])),
   ];
   const ports = new Set([...renumbered, ...used.filter((port) => open.includes(port))]);
@@ -70,19 +70,6 @@ export function requiredPortsOf(
 
 function tcpPortsOf(template: ReplicaTemplate): readonly PortSpec[] {
   return portsOf(template).filter(({ protocol }) => protocol === "tcp");
-}
-
-/** Returns the port with the same published number, or else with the same number, or else the first new port. */
-function successorOf(
-  { container, published = anyPort }: PortSpec,
-  before: readonly PortSpec[],
-  after: readonly PortSpec[],
-): PortSpec | undefined {
-  return (
-    after.find((one) => published !== anyPort && one.published === published) ??
-    after.find((one) => one.container === container) ??
-    after.find((one) => before.every((old) => old.container !== one.container))
-  );
 }
 
 /**
