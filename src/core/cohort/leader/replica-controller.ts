@@ -10,7 +10,7 @@ import { slotsEverywhere } from "../scheduling/everywhere.ts";
 import { lossOf, outdatedNodeNames } from "../fleet.ts";
 import type { JobController } from "../jobs/job-controller.ts";
 import type { Leases } from "./leases.ts";
-import { isFilling, nextFilling } from "../scheduling/filling.ts";
+import { isFilling, nextFilling, type Filling } from "../scheduling/filling.ts";
 import type { Reinstatement } from "../scheduling/reinstatement.ts";
 import { Evictions, isFull } from "../scheduling/misplaced.ts";
 import type { CohortOptions } from "../options.ts";
@@ -31,6 +31,7 @@ import { OrderedStarts } from "../scheduling/ordered-slots.ts";
 import { isOutdated } from "../versions/kept-versions.ts";
 import { SingleWriters } from "../scheduling/single-writers.ts";
 import { joined } from "../scheduling/reasons.ts";
+import { lastThatRan, mayFail } from "../versions/versions.ts";
 import type { NodeId } from "../../../model/ids.ts";
 
 /** The components that the controller advances, and to which the leader also passes inputs. */
@@ -54,6 +55,8 @@ export class ReplicaController implements Controller {
   readonly #rebooting = new RebootingNodes();
   readonly #writers = new SingleWriters();
   #observations: Observations = new Map();
+  /** The empty slots are being filled with the last working version. */
+  #isRepairing = false;
   #deadline: Instant | undefined;
 
   constructor(options: CohortOptions, parts: Parts) {
@@ -126,26 +129,38 @@ export class ReplicaController implements Controller {
     const leaving = new Map([...reinstatement.outages.moves(step), ...toGo]);
     if (move !== undefined) leaving.set(move.promise, move.reason);
     this.#succession.advance(step, pace, { isInVain, toGo: leaving, disruptions: this.#parts.disruptions });
-    if (!step.isInFlight("release")) {
-      for (const { promises, reason } of wanted.releases) step.propose({ kind: "release", promises, reason });
-      this.#update(step, rollout?.isPaused === true ? undefined : wanted.outdated);
-      this.#waitFor(preparation);
-    }
-    const isDecided = trial.isProven || (scheduler.hasFailed && !scheduler.awaitsVolume);
     const leased = slotsUnderOldLease(step);
     const writers = this.#writers.check(step, wanted.missing);
     this.#waitFor(this.#writers);
     const empty = wanted.missing.filter(
       (slot) => ![kept, leased, writers.slots].some((set) => set.has(slot)),
     );
-    const filling = nextFilling(step.state, empty, {
-      isDecided,
-      isBlocked: (slot) => {
-        const node = step.state.homes.get(slot);
-        return node !== undefined && step.isLost(node) && !step.state.copies.has(slot);
-      },
-      isEmptied: (slot) => scheduler.isExpected(slot),
-    });
+    const isStuck = scheduler.hasFailed && !scheduler.awaitsVolume;
+    const fill = (): Filling =>
+      nextFilling(step.state, empty, {
+        isDecided: trial.isProven,
+        isStuck,
+        isBlocked: (slot) => {
+          const node = step.state.homes.get(slot);
+          return node !== undefined && step.isLost(node) && !step.state.copies.has(slot);
+        },
+        isEmptied: (slot) => scheduler.isExpected(slot),
+      });
+    if (!step.isInFlight("release")) {
+      for (const { promises, reason } of wanted.releases) step.propose({ kind: "release", promises, reason });
+      const lost = isStuck && this.#isRepairing && wanted.outdated === undefined ? fill().lost : undefined;
+      if (lost === undefined) this.#update(step, rollout?.isPaused === true ? undefined : wanted.outdated);
+      else {
+        // The working version fits nowhere, so the slot gets the new version once a node can run that.
+        const node = preparation.check(step, lost);
+        if (node !== undefined) scheduler.expect(lost.replica, node);
+      }
+      this.#waitFor(preparation);
+    }
+    const filling = fill();
+    // A repair does not wait for the backoff of an update that lacks capacity.
+    if (filling.lost !== undefined && !this.#isRepairing) scheduler.restart(step.now);
+    this.#isRepairing = filling.lost !== undefined;
     const { template, templateHash } = filling.version;
     // During a pause, the log accepts the desired version only with a flag that older releases lack.
     const needsFlag = templateHash === step.state.templateHash && !isFilling(step.state, templateHash);
@@ -166,7 +181,7 @@ export class ReplicaController implements Controller {
   #update(step: LeaderStep, outdated: PromiseRecord | undefined): void {
     const { scheduler, preparation } = this.#parts;
     if (outdated === undefined || step.isInFlight("replace")) return preparation.cancel();
-    const { spec, promises, specVersion } = step.state;
+    const { spec, promises, specVersion, rollout } = step.state;
     const startsFirstOn = (node: NodeId): boolean =>
       this.#succession.canBegin(step, outdated) &&
       (node !== outdated.node ||
@@ -174,8 +189,10 @@ export class ReplicaController implements Controller {
         (waitsForCapacity(spec) && !isEverywhere(spec.place)));
     if (isAvailable(outdated) && !startsFirstOn(outdated.node) && !maySpareReplica(step))
       return preparation.cancel();
-    // A replica that is still starting is also kept until the new image has been pulled.
-    const isWorthKeeping = isAvailable(outdated) || !["backoff", "completed"].includes(outdated.phase);
+    // A replica that is still starting, or whose version has worked, is also kept until a node is prepared.
+    const mayRecover = mayFail(rollout) && lastThatRan(rollout)?.templateHash === outdated.templateHash;
+    const isWorthKeeping =
+      isAvailable(outdated) || (outdated.phase === "backoff" ? mayRecover : outdated.phase !== "completed");
     const node = isWorthKeeping ? preparation.check(step, outdated) : outdated.node;
     const reason = causeText("outdated", { version: specVersion });
     if (spec.update?.strategy === "recreate") {

@@ -13,6 +13,13 @@ import { awardedHash } from "../../../model/deployment/spec-version.ts";
 type Filled = Pick<FormerVersion, "template" | "templateHash">;
 type Wanted = Pick<CohortState, "rollout" | "templateHash" | "spec">;
 
+export interface Filling {
+  readonly slots: readonly number[];
+  readonly version: Filled;
+  /** Set if the slots restart in the last working version: the lost replica of the first one. */
+  readonly lost?: PromiseRecord;
+}
+
 /** Returns whether an award may use this template hash, for a slot that is not below a partition. */
 export function isFilling(state: Wanted, templateHash: string): boolean {
   const isBack = mayFail(state.rollout) && lastThatRan(state.rollout)?.templateHash === templateHash;
@@ -21,8 +28,9 @@ export function isFilling(state: Wanted, templateHash: string): boolean {
 
 /**
  * Returns the slots to fill next and their common version.
- * - `isDecided`: the desired version has passed its trial period, or the old version cannot be scheduled.
- * - `isEmptied`: the update itself emptied the slot.
+ * - `isDecided`: the desired version has passed its trial period.
+ * - `isStuck`: the last slots could not be scheduled.
+ * - `isEmptied`: a node is prepared to run the desired version in the slot.
  * - `isBlocked`: the slot's data is on a lost node.
  */
 export function nextFilling(
@@ -30,14 +38,16 @@ export function nextFilling(
   empty: readonly number[],
   {
     isDecided,
+    isStuck = false,
     isEmptied,
     isBlocked,
   }: {
     readonly isBlocked: (slot: number) => boolean;
     readonly isDecided: boolean;
+    readonly isStuck?: boolean;
     readonly isEmptied: (slot: number) => boolean;
   },
-): { readonly slots: readonly number[]; readonly version: Filled } {
+): Filling {
   const { strategy, partition = 0 } = state.spec.update ?? {};
   const paused = pausedVersionOf(state);
   const ahead = empty.filter(
@@ -56,48 +66,59 @@ export function nextFilling(
       return { slots: below, version: { template, templateHash } };
     return { slots: above, version: versionToFill(state) };
   }
-  if (strategy === "recreate") {
-    const version = versionToFill(state);
-    const waits = state.promises
-      .values()
-      .some((one) => isOccupying(one) && awardedHash(one.templateHash) !== version.templateHash);
-    if (!waits || state.rollout?.isPaused === true) return { slots: missing, version };
-    // The old version keeps running until a node has the new images, and fails over until then.
-    const old = lastThatRan(state.rollout);
-    const isRunning = state.promises
-      .values()
-      .some((one) => isServing(one) && one.templateHash === old?.templateHash);
-    if (!isRunning) return { slots: [], version };
+  const version = versionToFill(state);
+  const repair = isDecided
+    ? undefined
+    : repairOf(
+        state,
+        missing.filter((slot) => !isEmptied(slot)),
+      );
+  if (strategy !== "recreate") {
+    // A repair that fits nowhere must not hold up a prepared slot.
+    const prepared = repair !== undefined && isStuck ? missing.filter(isEmptied) : [];
+    return prepared.length > 0 ? { slots: prepared, version } : (repair ?? { slots: missing, version });
   }
-  const back =
-    mayFail(state.rollout) && !isDecided && strategy !== "manual" && partition === 0
-      ? lastThatRan(state.rollout)
-      : undefined;
+  const occupying = [...state.promises.values()].filter(isOccupying);
+  if (occupying.length === 0 && repair?.slots.length === missing.length) return repair;
+  const waits = occupying.some((one) => awardedHash(one.templateHash) !== version.templateHash);
+  if (!waits || state.rollout?.isPaused === true) return { slots: missing, version };
+  // The old version keeps running until a node has the new images, and fails over until then.
+  const old = lastThatRan(state.rollout);
+  const isRunning = occupying.some((one) => isServing(one) && one.templateHash === old?.templateHash);
+  return (isRunning ? repair : undefined) ?? { slots: [], version };
+}
+
+/** Returns the slots that have lost a replica of the last working version, and can restart in that version. */
+function repairOf(state: CohortState, missing: readonly number[]): Filling | undefined {
+  const { template, update: { strategy, partition = 0 } = {} } = state.spec;
+  const back = mayFail(state.rollout) ? lastThatRan(state.rollout) : undefined;
+  if (back === undefined || strategy === "manual" || partition > 0 || back.template.restart === "never")
+    return undefined;
   // A failover must not convert the volumes between plain and replicated.
-  if (
-    back !== undefined &&
-    back.template.restart !== "never" &&
-    back.template.copies === state.spec.template.copies &&
-    heldVolumesOf(back.template).join() === heldVolumesOf(state.spec.template).join()
-  ) {
-    const successors = new Set(state.replacements.values());
-    // Find each slot's previous version from the promise that broke when its node died. New slots have no
-    // promise, and completed replicas are skipped, so both get the desired version.
-    const held = new Map(
-      [...state.promises.values()]
-        .filter(({ phase }) => phase !== "completed")
-        .map((one) => [one.replica, one.templateHash]),
-    );
-    const slots = missing.filter(
-      (slot) =>
-        held.get(slot) === back.templateHash &&
-        !successors.has(slot) &&
-        !isEmptied(slot) &&
-        !hasNewerData(state, back, slot),
-    );
-    if (slots.length > 0) return { slots, version: back };
-  }
-  return { slots: strategy === "recreate" ? [] : missing, version: versionToFill(state) };
+  if (back.template.copies !== template.copies) return undefined;
+  if (heldVolumesOf(back.template).join() !== heldVolumesOf(template).join()) return undefined;
+  const successors = new Set(state.replacements.values());
+  // Find each slot's previous version from the promise that broke when its node died. New slots have no
+  // promise, and completed replicas are skipped, so both get the desired version.
+  const held = new Map(
+    [...state.promises.values()]
+      .filter(({ phase }) => phase !== "completed")
+      .map((one) => [one.replica, one]),
+  );
+  const all = missing
+    .flatMap((slot) => (successors.has(slot) ? [] : (held.get(slot) ?? [])))
+    .filter((one) => one.templateHash === back.templateHash && !wasReplaced(state, one))
+    .filter(({ replica }) => !hasNewerData(state, back, replica));
+  const [lost] = all;
+  return lost && { slots: all.map(({ replica }) => replica), version: back, lost };
+}
+
+/** A broken promise stays for as long as its node is away, and so may outlive its replacement. */
+function wasReplaced({ history }: CohortState, { id, replica }: PromiseRecord): boolean {
+  const last = history.findLast(
+    (one) => one.promise === id || (one.replica === replica && one.kind === "promised"),
+  );
+  return last !== undefined && last.promise !== id;
 }
 
 /** Returns the state with the version that would replace this replica after the loss of its node. */

@@ -4,8 +4,10 @@ import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { PreparationResponse } from "../messages.ts";
 import type { UserChange } from "../log/commands.ts";
+import type { UpdatePolicy } from "../../../model/deployment/update-policy.ts";
+import { isServing } from "../state.ts";
 import { defaultCohortOptions as options } from "../options.ts";
-import { running, specOf, type Harness } from "../testing/harness.ts";
+import { running, specOf, Harness } from "../testing/harness.ts";
 
 /**
  * Sets up two replicas on b and c and an update to another image. The replicas write to the host, so each old
@@ -107,5 +109,75 @@ test("a late response about the previous version stops no replica", () => {
   harness.feed({ kind: "request", requestId: "again", change });
   const response = { kind: "ready" } as const;
   harness.feed({ kind: "prepare-answer", node: "c", replaces: "g/2", templateHash: "web:2", response });
+  expect(harness.places()).toEqual(whole);
+});
+
+function update(harness: Harness, spec: DeploymentSpec): Harness {
+  const change = {
+    kind: "declare",
+    spec,
+    templateHash: "web:2",
+    createOnly: false,
+    keepsVersion: true,
+  } as const;
+  return harness.feed({ kind: "request", requestId: "update", change });
+}
+
+const noImage = { kind: "fault", detail: asCause("web:2 does not exist") } as const;
+const versions = (harness: Harness): readonly string[] =>
+  [...(harness.machine.state?.promises.values() ?? [])].filter(isServing).map((one) => one.templateHash);
+
+/** Sets up one replica, an update that lacks its image, and the loss of the replica while no node has capacity. */
+function stranded(policy: UpdatePolicy): Harness {
+  const harness = new Harness(["a", "b", "c"], specOf(1)).lead().offers({ a: 0, b: 1, c: 0 }).promiseAll();
+  update(harness.report("b", "g/1", 1, "running"), { ...specOf(1, "web:2"), update: policy });
+  responses(harness, noImage);
+  return harness.members({ dead: ["b"] }).offers({ a: 0, c: 0 });
+}
+
+test.each<UpdatePolicy>([{}, { strategy: "recreate" }])(
+  "with %j, a delayed failover does not start a version whose image is missing",
+  (policy) => {
+    const harness = stranded(policy);
+    harness.pass(options.backoffMinMs).offers({ a: 1, c: 1 });
+    expect(versions(harness)).toEqual(["web:1"]);
+  },
+);
+
+test.each<UpdatePolicy>([{}, { strategy: "recreate" }])(
+  "with %j, a replica whose old version fits nowhere gets the new version on a prepared node",
+  (policy) => {
+    const harness = stranded(policy);
+    responses(harness, { kind: "ready" });
+    expect(versions(harness)).toEqual(["web:2"]);
+  },
+);
+
+/** Sets up a start-first update of two replicas, whose first successor fits on no node. */
+function withoutCapacity(): Harness {
+  const harness = update(running(), { ...specOf(2, "web:2"), update: { order: "start-first" } });
+  responses(harness, { kind: "ready" });
+  harness.feed({ kind: "award-answer", node: "c", results: [{ promise: "g/3", refusal: full }] });
+  return harness.offers({ a: 0, b: 0, c: 0 });
+}
+
+test.each([
+  ["b", "g/1"],
+  ["c", "g/2"],
+])("an update that waits for spare capacity still replaces the crashing replica on %s", (node, promise) => {
+  const harness = withoutCapacity().report(node, promise, 2, "backoff", { restarts: 3 });
+  responses(harness, { kind: "ready" });
+  expect(harness.machine.state?.promises.get(promise)?.stage).toBe("releasing");
+  expect(versions(harness)).toEqual(["web:1"]);
+});
+
+test("while an update waits for spare capacity, a lost replica restarts at once in the old version", () => {
+  const harness = withoutCapacity().members({ dead: ["b"] });
+  expect(versions(harness.offers({ a: 1, c: 0 }))).toEqual(["web:1", "web:1"]);
+});
+
+test("a crashing replica of the working version is not given up for a version that cannot start", () => {
+  const harness = update(running(), specOf(2, "web:2")).report("c", "g/2", 2, "backoff", { restarts: 1 });
+  responses(harness, noImage);
   expect(harness.places()).toEqual(whole);
 });

@@ -22,7 +22,7 @@ import { nodeName, isCordonTolerated } from "../fleet.ts";
 import type { PreparationResponse, CohortEffect } from "../messages.ts";
 import { heldInZones, isFull } from "./misplaced.ts";
 import { noPlace, noReasons, refusedData, type Reasons } from "./reasons.ts";
-import { isServing, type PromiseRecord, type CohortState } from "../state.ts";
+import { isOccupying, isServing, type PromiseRecord, type CohortState } from "../state.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 import { cannotRun } from "../../../model/runtimes/advertised.ts";
 import { storageNeedOf } from "../../../model/storage/replication.ts";
@@ -81,7 +81,8 @@ export class Preparation {
    * Returns the node that is prepared to run this replica's replacement, or undefined if there is none yet.
    */
   check(step: LeaderStep, outdated: PromiseRecord): NodeId | undefined {
-    const { id, node, replica } = outdated;
+    const { id, replica } = outdated;
+    const node = isOccupying(outdated) ? outdated.node : first(step, outdated);
     const { state, fleet, now, options } = step;
     const { templateHash } = state;
     const before = this.#request;
@@ -208,7 +209,8 @@ function first(step: LeaderStep, outdated: PromiseRecord): NodeId {
   const old = step.state.templates.get(outdated.templateHash);
   if (old !== undefined && heldVolumesOf(old).length > 0 && sharedVolumesOf(step.state.spec).length > 0)
     return node;
-  return step.fleet.alive.has(node) ? (nextOf(step, outdated, new Map()) ?? node) : node;
+  const mayMove = step.fleet.alive.has(node) || !isOccupying(outdated);
+  return mayMove ? (nextOf(step, outdated, new Map()) ?? node) : node;
 }
 
 /** Returns the node that has the replacement's shared volume, if that node can be asked. */

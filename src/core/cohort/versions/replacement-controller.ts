@@ -5,7 +5,8 @@ import type { PromiseId } from "../../../model/ids.ts";
 import type { Pace } from "../leader/reconcile.ts";
 import { canStartFirst } from "../../../model/deployment/template.ts";
 import { replacementSteps } from "./replacements.ts";
-import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
+import { isOutdated } from "./kept-versions.ts";
+import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 import { waitsForCapacity } from "../../../model/deployment/update-policy.ts";
 import type { Disruptions } from "../scheduling/disruptions.ts";
@@ -61,34 +62,41 @@ export class ReplacementController {
           step.propose({ kind: "release", promises: [promise.id], reason: reasonOf(promise) });
     if (done.length > 0 && !step.isInFlight("replaced"))
       step.propose({ kind: "replaced", replicas: done, reason: causeText("replacement-ready") });
-    const blocked = isInVain ? updatesWithoutCapacity(state, isGoing) : [];
+    const waiting = isInVain ? updatesWithoutCapacity(state, isGoing) : [];
+    const blocked = waitsForCapacity(state.spec) ? [] : waiting;
     if (blocked.length > 0) this.#noCapacityHash = state.templateHash;
-    if (kept.length + blocked.length > 0 && !step.isInFlight("kept"))
+    // A crashing replica can be replaced without spare capacity, so the waiting replacements give way to it.
+    const isCrashing = (one: PromiseRecord): boolean =>
+      isServing(one) && one.phase === "backoff" && isOutdated(state, one) && !isLost(one.node);
+    const cancelled = [
+      ...kept,
+      ...(waiting.length > 0 && state.promises.values().some(isCrashing) ? waiting : blocked),
+    ];
+    if (cancelled.length > 0 && !step.isInFlight("kept"))
       step.propose({
         kind: "kept",
-        replicas: [...kept, ...blocked],
+        replicas: cancelled,
         reason: blocked.length > 0 ? causeText("no-spare-capacity") : causeText("replacement-cancelled"),
       });
   }
 }
 
 /**
- * Returns the slots of an update whose successors cannot be scheduled, so that the old replicas must stop
- * first.
+ * Returns the slots of an update whose successors cannot be scheduled.
  *
  * Returns no slots while another successor has been scheduled, because capacity frees up when that
  * successor's predecessor stops. A replica that must leave its node is excluded and keeps serving, because
  * stopping it frees no usable capacity.
  */
 function updatesWithoutCapacity(
-  { replacements, promises, templateHash, spec }: CohortState,
+  { replacements, promises, templateHash }: CohortState,
   isGoing: (promise: PromiseRecord) => boolean,
 ): readonly number[] {
   const held = new Map(
     [...promises.values()].filter(isOccupying).map((promise) => [promise.replica, promise] as const),
   );
   const isMoving = [...replacements.values()].some((successor) => held.has(successor));
-  if (isMoving || waitsForCapacity(spec)) return [];
+  if (isMoving) return [];
   return [...replacements]
     .filter(([slot, successor]) => {
       const old = held.get(slot);
