@@ -1,5 +1,6 @@
 /** Updates of deployments with replicated volumes to an image that does not exist. */
 import { afterEach, expect, mock, spyOn, test } from "bun:test";
+import { uncheckedImages } from "../../test/unchecked-images.ts";
 import { defined } from "../../src/model/assert.ts";
 import { StandbyImages } from "../../src/node/promises/admission/standby-images.ts";
 import { muster } from "./command-line.ts";
@@ -19,6 +20,7 @@ test.each([
 ])(
   "during a blocked update of a deployment with %s, the secondary is ready for the old version",
   async (_, rest) => {
+    using _unchecked = uncheckedImages();
     await bootWorld({ seed: 1, nodes: 3 });
     const keep = spyOn(StandbyImages.prototype, "keep");
     for (const image of ["web", "web:typo"]) {

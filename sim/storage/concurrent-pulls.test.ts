@@ -1,5 +1,6 @@
 /** Updates that ask one node for the same image at the same time. */
 import { afterEach, expect, mock, spyOn, test } from "bun:test";
+import { uncheckedImages } from "../../test/unchecked-images.ts";
 import { LoadResolver } from "../../src/node/images/loaded/load-resolver.ts";
 import { muster } from "./command-line.ts";
 import { bootWorld, closeWorld, world } from "./harness.ts";
@@ -14,6 +15,7 @@ async function apply(image: string): Promise<void> {
 }
 
 test("two updates to the same missing image stop no replica", async () => {
+  using _unchecked = uncheckedImages();
   await bootWorld({ seed: 1, nodes: 1 });
   await apply("web");
   await world.run(15_000);

@@ -17,7 +17,18 @@ import { containerResourcesDefault, singleContainer } from "../model/deployment/
 import { isKnown, type ListedDeployment } from "../model/deployment/listed-deployment.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-cli-"));
-const images = ["nginx", "nginx:1.27", "nginx:1.26", "db:1", "httpd", "redis"];
+const images = [
+  "nginx",
+  "nginx:1.27",
+  "nginx:1.26",
+  "db:1",
+  "httpd",
+  "redis",
+  "db",
+  "tail",
+  "my_app",
+  "registry.example.com:5000/team/my_app:1.2",
+];
 const alone = (name: string): string => `note: ${name}: one node: no loss is tolerated\n`;
 let node: MemoryNode;
 let agent: Agent;

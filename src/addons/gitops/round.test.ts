@@ -1,5 +1,6 @@
 /** Tests reconcile rounds against an in-memory agent. A folder stands in for a commit. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import { uncheckedImages } from "../../../test/unchecked-images.ts";
 import { mkdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
@@ -492,7 +493,20 @@ test("a stored add-on with a token for http:// refuses to fetch", async () => {
   );
 });
 
+test("a commit waits for an image that is pushed later, and the status says so", async () => {
+  await push({ "web.yaml": "{ name: web, image: late }", "db.yaml": service("db") });
+  expect(await look()).toMatchObject({
+    outcome: "refused",
+    faults: [expect.stringMatching(/there is no image late .*push the image/)],
+  });
+  expect(await names()).toEqual([]);
+  node.world.registry.publish("late", node.world.registry.pull("web"));
+  await applied();
+  expect(await names()).toEqual(["db", "web"]);
+});
+
 test("a renamed deployment is deleted only after its replacement runs", async () => {
+  using _unchecked = uncheckedImages();
   await push({ "front.yaml": service("front") });
   await look();
   await push({ "web.yaml": "{ name: web, image: misspelt }" });
@@ -583,6 +597,7 @@ test("a host stays with its deployment in later rounds, until the new owner runs
   await look();
   await until("blue", ({ running }) => running === 1);
   const blue = service("blue", "ports: [80]");
+  using _unchecked = uncheckedImages();
   await push({ "blue.yaml": blue, "green.yaml": `{ name: green, image: misspelt, ${site} }` });
   await look();
   expect(await look()).toMatchObject({

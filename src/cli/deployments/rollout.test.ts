@@ -1,5 +1,6 @@
 /** Tests of `muster rollout`, against an in-memory fleet. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
+import { uncheckedImages } from "../../../test/unchecked-images.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { runAgainst, type CliResult } from "../testing/cli-harness.ts";
@@ -114,6 +115,7 @@ test.each([
   ["secret set pw", "apply -f -"],
   ["secret set pw", "rollout undo web --to 1"],
 ])("after %s and a bad tag, %s keeps the running replica", async (change, back) => {
+  using _unchecked = uncheckedImages();
   await muster("secret set pw", "one");
   await muster("apply -f - --wait", release("A"));
   await muster(`${change} --wait`, "two");

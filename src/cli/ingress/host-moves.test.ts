@@ -1,4 +1,5 @@
 import { afterAll, expect, spyOn, test } from "bun:test";
+import { uncheckedImages } from "../../../test/unchecked-images.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { claimsOfSpec } from "../../model/ingress/claims.ts";
 import { ingressProgram } from "../../model/ingress/site.ts";
@@ -73,6 +74,7 @@ test.concurrent("a renamed deployment hands over its host name before it is prun
 });
 
 test.concurrent("a host name stays with its deployment if the new owner cannot start", async () => {
+  using _unchecked = uncheckedImages();
   await running(web("d/blue", ["d.test"]));
   const { log, refusals } = await applied(web("d/blue", []), web("d/green", ["d.test"], { image: "typo" }));
   expect(log).toEqual(["blue [d.test]", "green [d.test]"]);

@@ -1,5 +1,6 @@
 /** Tests that the commands present a shared replicated volume as a volume, and never as a deployment. */
 import { afterEach, expect, test } from "bun:test";
+import { uncheckedImages } from "../../../test/unchecked-images.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { notYet, waitFor } from "../../../test/wait-for.ts";
 import { userAt } from "../../../test/callers.ts";
@@ -174,6 +175,7 @@ test.each([
 });
 
 test("volume rm refuses a volume that an unfinished update has yet to leave", async () => {
+  using _unchecked = uncheckedImages();
   await start(3, shop.slice(0, 2));
   await output("rollout pause web");
   await output("apply -f -", "{name: web, image: absent}");

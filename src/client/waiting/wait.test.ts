@@ -1,5 +1,6 @@
 /** Tests the conditions and error messages of `--wait` against an in-memory fleet. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import { uncheckedImages } from "../../../test/unchecked-images.ts";
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
@@ -220,6 +221,7 @@ test("a wait fails when the process fails and is not restarted", async () => {
 });
 
 test("a wait fails immediately when the image does not exist", async () => {
+  using _unchecked = uncheckedImages();
   const { code, errors } = await muster("run nosuch --name web --wait");
   expect({ code, errors }).toEqual({
     code: 1,
@@ -230,6 +232,7 @@ test("a wait fails immediately when the image does not exist", async () => {
 });
 
 test("an update to a missing image fails the wait immediately, and reapplying the good spec succeeds", async () => {
+  using _unchecked = uncheckedImages();
   await muster("apply -f - --wait", "{name: web, image: web}");
   const { code, errors } = await muster("apply -f - --wait", "{name: web, image: 'app:2'}");
   expect([code, errors]).toEqual([1, expect.stringContaining("docker save app:2 | muster image load -\n")]);
@@ -271,6 +274,7 @@ test("a paused rollout is reported immediately, and fails the wait", async () =>
 });
 
 test("image load is not suggested for an image that is pulled at every start", async () => {
+  using _unchecked = uncheckedImages();
   const { code, errors } = await muster("apply -f - --wait", "{name: web, image: nosuch, pull: always}");
   expect([code, errors]).toEqual([1, expect.stringMatching(/image nosuch not found\n.*apply it again\n$/)]);
 });

@@ -1,5 +1,6 @@
 /** Tests of commands that act on a whole application: pruning, and `--all`. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import { uncheckedImages } from "../../../../test/unchecked-images.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { withoutReadiness } from "../../../../test/without-readiness.ts";
 import { runAgainst, type CliResult } from "../../testing/cli-harness.ts";
@@ -273,6 +274,7 @@ test("logs --all prefixes each line with its replica, and follows deployments cr
 test.each(["image: misspelt", "image: web, entrypoint: [exit, 3]"])(
   "--prune fails and deletes nothing while a successor with %s does not run",
   async (fields) => {
+    using _unchecked = uncheckedImages();
     const renamed = `${project("web")}  new: { ${fields}, restart: "no" }\n`;
     for (const words of ["apply -f - --prune", "apply -f - --prune --wait"]) {
       const { code, errors } = await node.muster(words, renamed);
@@ -288,6 +290,7 @@ test.each(["image: misspelt", "image: web, entrypoint: [exit, 3]"])(
 test.each(['ports: ["8080:80"]', 'volumes: ["data:/data"]'])(
   "a deployment releases its %s only to a successor whose image exists",
   async (field) => {
+    using _unchecked = uncheckedImages();
     const file = (name: string, image: string): string =>
       `name: shop\nvolumes: { data: }\nservices:\n  ${name}: { image: ${image}, restart: always, ${field} }\n`;
     await node.muster("apply -f - --prune --wait", file("before", "web"));

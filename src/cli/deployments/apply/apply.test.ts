@@ -1,5 +1,6 @@
 /** Tests of `apply` when the agent rejects some deployments of a file. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import { uncheckedImages } from "../../../../test/unchecked-images.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { defined } from "../../../model/assert.ts";
 import { runAgainst, type CliResult } from "../../testing/cli-harness.ts";
@@ -44,6 +45,7 @@ test("with --json, apply prints one value for the writes and one line per proble
 });
 
 test("a deployment that cannot start is reported together with those that run", async () => {
+  using _unchecked = uncheckedImages();
   const some = "name: a\nimage: nowhere\n---\nname: c\nimage: web\n";
   const args = ["apply", "-f", "-", "--wait"];
   const { code, out, errors } = await runAgainst(node.socketPath, args, some);

@@ -1,5 +1,6 @@
 /** Tests of releases, their undo and `apply --atomic`, against an in-memory agent. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import { uncheckedImages } from "../../../../test/unchecked-images.ts";
 import { userAt } from "../../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
@@ -409,6 +410,7 @@ test("an undo that was awaited stays listed as succeeded while replicas are miss
 });
 
 test.each([undo, "--atomic"])("%s skips a release whose image was missing", async (command) => {
+  using _unchecked = uncheckedImages();
   await run(`${apply} --wait`, service("web", 1));
   await run(apply, service("web", 2).replace("image: web", "image: absent"));
   await waitFor("the missing image", async () => (await run("ps")).includes("update is blocked"));
@@ -432,6 +434,7 @@ test.each(["scale web 2", "delete web"])(
 );
 
 test("a release has failed if its new deployment never got its image", async () => {
+  using _unchecked = uncheckedImages();
   await run(`${apply} --wait`, service("db", 1));
   await run(apply, service("db", 1), service("web", 1).replace("image: web", "image: absent"));
   await waitFor("the missing image", async () => (await outcomes())[1] === "failed");
@@ -440,6 +443,7 @@ test("a release has failed if its new deployment never got its image", async () 
 });
 
 test("--atomic undoes no deployment that it did not change", async () => {
+  using _unchecked = uncheckedImages();
   await run(`${apply} --wait`, service("db", 1), service("web", 1));
   await run(apply, service("db", 2), service("web", 2).replace("image: web", "image: absent"));
   await waitFor("the missing image", async () => (await outcomes())[1] === "failed");
