@@ -42,7 +42,7 @@ export async function missingImageErrors(
         message: `${deploymentName(spec)}: there is no image ${reference} in its registry or in the fleet`,
         ...(reference === image
           ? withLoadHint("check the name and the tag, or push the image", image)
-          : { next: "add --pull always to use the tag's current image" }),
+          : { next: "push that image again, or set pull: always to use the tag's current image" }),
       });
     }),
   );

@@ -2,7 +2,6 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
-import { MemoryRegistry } from "../../../adapters/images/memory-image-store.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { defined } from "../../../model/assert.ts";
 import { ImageError } from "../../../ports/image-store.ts";
@@ -15,7 +14,7 @@ const names = async (): Promise<readonly string[]> =>
 
 /** Lets the registry reject every request. */
 function rejecting(code: "not-found" | "unauthorized"): Disposable {
-  return spyOn(MemoryRegistry.prototype, "pull").mockImplementation((reference) => {
+  return spyOn(node.world.registry, "pull").mockImplementation((reference) => {
     throw new ImageError(code, { code, reference });
   });
 }
