@@ -191,8 +191,8 @@ say "$alone, including the configured wait of 5 s (--recover-after)"
 on n3 nodes
 on n3 ps
 
-say "scaling the deployment on the only remaining machine"
-on n3 scale web 4 --wait
+say "scaling the deployment on the only remaining machine, with the confirmation that the others are off"
+on n3 scale web 4 --wait --lost-are-off
 
 say "powering the other machines on, which catch up with the change"
 both start

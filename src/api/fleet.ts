@@ -68,6 +68,14 @@ export interface OffView {
   readonly off: readonly { readonly id: string; readonly name: string }[];
 }
 
+/** The share of the fleet that a node reaches. Machines that have shut down or are off do not count. */
+export interface ReachView {
+  readonly share: "majority" | "half" | "minority";
+  readonly size: number;
+  /** The names of the machines that the node does not reach. */
+  readonly lost: readonly string[];
+}
+
 /** The scope `view` lists only the members that the responding node knows, and costs no query. */
 export type NodesQuery = NodeSelection & { readonly scope?: "fleet" | "view" };
 export type NodesPage = Page & { readonly nodes: readonly NodeView[] };
@@ -87,6 +95,8 @@ export interface FleetApi {
   status(): StatusView;
   /** Returns whether this node reaches at most half of its fleet, so that it may miss the others' changes. */
   isInMinority(): boolean;
+  /** Calls other members, so the result is right even in the first second of a partition. */
+  reach(): Promise<ReachView>;
   /**
    * Confirms that the machines that are lost now are off. They then no longer count towards the fleet's size,
    * until one of them returns.

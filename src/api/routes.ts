@@ -54,6 +54,7 @@ import type {
   NodeAvailability,
   MarkedNode,
   ForgottenView,
+  OffView,
   FleetApi,
   NodesPage,
   NodesQuery,
@@ -126,6 +127,7 @@ interface FleetRoutes {
   "GET /v1/nodes/page": WithQuery<NodesQuery, NodesPage>;
   "PUT /v1/nodes": WithBody<{ node: string; availability: Availability } & DrainOptions, NodeAvailability>;
   "DELETE /v1/nodes": WithQuery<{ node: string; force: boolean }, ForgottenView>;
+  "POST /v1/nodes/off": Bare<OffView>;
   "POST /v1/nodes/labels": WithBody<{ node: string } & LabelsAndTaintsChange, MarkedNode>;
   "POST /v1/invites": WithBody<
     { ttlMs: number; once?: boolean; id?: string },
@@ -226,7 +228,7 @@ interface DocumentRoutes {
     { secret?: boolean; byEditor?: boolean; alias?: string; application?: string },
     DocumentWritten
   >;
-  "DELETE /v1/documents/:namespace/:name": Bare<{ readonly changed: boolean }>;
+  "DELETE /v1/documents/:namespace/:name": Bare<Omit<DocumentWritten, "etag">>;
   "GET /v1/deployments/:namespace/:name/documents": Bare<readonly VersionDocument[]>;
 }
 

@@ -151,7 +151,7 @@ export const commands: readonly (CommandEntry | LinuxCommandEntry)[] = [
   {
     name: "recover",
     group: groups.changing,
-    description: "recover a deployment whose cohort has lost quorum",
+    description: "recover a deployment without quorum, or confirm that the lost machines are off",
     register: registerRecover,
   },
   {

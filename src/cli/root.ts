@@ -48,6 +48,10 @@ export function createRoot(env: CliContext["env"]) {
       flag(parseSelectorArgument),
       namespaceOf(env),
     )
+    .option(
+      "--lost-are-off",
+      "first confirm that the lost machines are powered off, so that the rest accept changes",
+    )
     .hook("preAction", (root, { parent }) => {
       const { namespace } = root.opts();
       if (isPattern(namespace) && parent?.name() !== "access")

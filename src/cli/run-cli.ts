@@ -22,6 +22,7 @@ import { commands, createProgram } from "./program.ts";
 import { withVersionMismatchHint } from "./machine/version-mismatch.ts";
 import { prepareRemote, withHostFlagInHints } from "./remote/remote-hook.ts";
 import { callersSocket, connect, type Program } from "./root.ts";
+import { prepareConfirmation } from "./lost-are-off.ts";
 import { prepareStaleNote } from "./stale-note.ts";
 
 export async function runCli(argv: readonly string[], baseContext: CliContext): Promise<number> {
@@ -49,6 +50,7 @@ async function runCommand(argv: readonly string[], context: CliContext): Promise
     );
     prepareRemote(program, context);
     prepareStaleNote(program, context);
+    prepareConfirmation(program, context);
     program.hook("preAction", (root, command) => {
       context.hasTimeoutFlag = command.getOptionValueSource("timeout") === "cli";
       context.hasJsonFlag = root.opts().json === true;

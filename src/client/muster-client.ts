@@ -154,6 +154,11 @@ export class MusterClient {
     return this.#json("POST /v1/nodes/labels", { body: { node, labels, taints } });
   }
 
+  /** Confirms that the machines that are lost now are off. */
+  confirmOff() {
+    return this.#json("POST /v1/nodes/off", {});
+  }
+
   /** Permanently removes a node, given by name or id prefix. */
   forgetNode(node: string, force: boolean) {
     return this.#json("DELETE /v1/nodes", { query: { node, force } });

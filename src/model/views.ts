@@ -52,6 +52,8 @@ export interface NodeView extends RuntimesView {
   readonly isRestarting?: true;
   /** The machine has announced its shutdown. The field stays while the node is `suspect` or `dead`. */
   readonly isShuttingDown?: true;
+  /** An operator has confirmed that the dead machine is off. */
+  readonly isOff?: true;
   /** The node keeps its second copies of replicated volumes during its drain or shutdown. */
   readonly keepsCopies?: true;
   /** The addresses at which the node accepts connections. Empty for an outbound-only node. */

@@ -93,8 +93,9 @@ async function put(client: MusterClient, spec: DocumentSpec, declared: Declared)
   if (action === "none") await client.documents.confirm(before);
   const { Leases } = await import("../../kubernetes/objects/leases.ts");
   const wroteLease = await new Leases(client).applyDeclared(spec, before);
-  const changed = (action !== "none" && (await client.documents.put(spec, condition)).changed) || wroteLease;
-  return { kind: "document", key: { namespace, name }, response: { changed, notes: [] } };
+  const { changed = false, notes = [] } =
+    action === "none" ? {} : await client.documents.put(spec, condition);
+  return { kind: "document", key: { namespace, name }, response: { changed: changed || wroteLease, notes } };
 }
 
 export async function deleteDocument(
@@ -103,11 +104,11 @@ export async function deleteDocument(
 ): Promise<DocumentWrite> {
   const { Leases } = await import("../../kubernetes/objects/leases.ts");
   await new Leases(client).deleteDeclared({ namespace, name }, byEditor);
-  await client.documents.delete({ namespace, name }, omitUndefined({ ifMatch: etag }));
+  const { notes = [] } = await client.documents.delete({ namespace, name }, omitUndefined({ ifMatch: etag }));
   return {
     kind: "document",
     key: { namespace, name },
-    response: { changed: true, notes: [] },
+    response: { changed: true, notes },
     end: "deleted",
   };
 }

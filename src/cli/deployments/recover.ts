@@ -1,5 +1,7 @@
 import type { CliContext } from "../terminal/console.ts";
-import { connect, type Program } from "../root.ts";
+import { connect, show, type Program } from "../root.ts";
+import { formatOff } from "../lost-are-off.ts";
+import { usageFailure } from "../terminal/failure.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import { flag } from "../terminal/flags.ts";
@@ -16,7 +18,10 @@ import { onDeploymentOrVolume } from "../volumes/volume-target.ts";
 export function registerRecover(program: Program, context: CliContext): void {
   program
     .command("recover")
-    .argument("<name>", "NAME or NAMESPACE/NAME of a deployment, or of a shared replicated volume")
+    .argument(
+      "[name]",
+      "NAME or NAMESPACE/NAME of a deployment, or of a shared replicated volume; optional with --lost-are-off",
+    )
     .option(
       "--may-run-twice",
       "also recover an exclusive deployment; a machine that is wrongly considered lost may then run a second copy, and a replicated volume continues from its surviving copy without that machine's later writes",
@@ -26,6 +31,14 @@ export function registerRecover(program: Program, context: CliContext): void {
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
+      if (name === undefined) {
+        if (flags.lostAreOff !== true)
+          throw usageFailure(
+            "missing required argument 'name'",
+            "name a deployment, or confirm with --lost-are-off that the lost machines are powered off",
+          );
+        return show(context, flags, await client.confirmOff(), formatOff);
+      }
       const { key, response } = await onDeploymentOrVolume(
         client,
         deploymentTarget(name, flags.namespace),

@@ -2,6 +2,7 @@
  * Shared output and `--wait` handling for commands that change deployments. A `Write` is one accepted change
  * of one deployment.
  */
+import { conflictNote } from "../../api/writes.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { kindOf } from "../../applying/kinds.ts";
 import { nothingWritten, type SeveralWrites } from "../../applying/batch-writes.ts";
@@ -105,7 +106,9 @@ export async function printWriteNotes(
   { json, printed = new Set() }: Pick<WriteFlags, "json" | "printed">,
 ): Promise<void> {
   for (const write of json === true ? [] : writes)
-    for (const note of write.end === undefined ? notesOf(write) : []) {
+    for (const note of notesOf(write).filter(
+      (one) => write.end === undefined || one.includes(conflictNote),
+    )) {
       const line = withoutControlChars(`note: ${formatSubject(write.key)}: ${note}\n`);
       if (!printed.has(line)) await console.writeError(line);
       printed.add(line);

@@ -30,7 +30,7 @@ export function registerNamespace(program: Program, context: CliContext): void {
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
       const change = await connect(flags, context).setNamespace(name, false);
-      await show(context, flags, change, formatChange);
+      await showChange(context, flags, change);
       if (change.alike !== undefined)
         await context.console.writeError(
           `note: ${change.alike.join(", ")} can still connect, because the names of the two namespaces hash to the same packet tag; move the deployments of one to a namespace with another name\n`,
@@ -42,7 +42,7 @@ export function registerNamespace(program: Program, context: CliContext): void {
     .argument("<name>", "the namespace", flag(parseNameArgument))
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
-      await show(context, flags, await connect(flags, context).setNamespace(name, true), formatChange);
+      await showChange(context, flags, await connect(flags, context).setNamespace(name, true));
     });
   registerQuota(namespace, context);
 }
@@ -72,6 +72,15 @@ function formatNamespaces(namespaces: readonly NamespaceView[]): string {
       ...shown.map((resource) => formatLimit(view, resource)),
     ]),
   );
+}
+
+async function showChange(
+  context: CliContext,
+  flags: { readonly json?: true },
+  change: NamespaceChange,
+): Promise<void> {
+  await show(context, flags, change, formatChange);
+  for (const note of change.notes ?? []) await context.console.writeError(`note: ${note}\n`);
 }
 
 function formatChange({ name, isOpen, changed, withinMs, ...change }: NamespaceChange): string {

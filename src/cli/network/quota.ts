@@ -89,7 +89,12 @@ export function registerQuota(namespace: Parent, context: CliContext): void {
       );
       const { name: shared = name } = quotaCovering(all, name) ?? {};
       const sharedNotes = shared === name ? [] : [`${name} still shares the quota of ${shared}`];
-      await printNotes(context, flags, [...sharedNotes, ...usageNotes(change), ...unreachableNotes(change)]);
+      await printNotes(context, flags, [
+        ...sharedNotes,
+        ...usageNotes(change),
+        ...unreachableNotes(change),
+        ...(change.notes ?? []),
+      ]);
     });
 }
 

@@ -63,9 +63,10 @@ function registerDocument(program: Program, context: CliContext): void {
     .action(async (target, _options, command) => {
       const flags = command.optsWithGlobals();
       const key = keyOf(target, flags.namespace);
-      const { changed } = await connect(flags, context).documents.delete(key);
+      const { changed, notes = [] } = await connect(flags, context).documents.delete(key);
       if (!changed) throw notFound(key);
       await show(context, flags, { ...key, changed }, () => `${deploymentName(key)}: deleted\n`);
+      for (const note of notes) await context.console.writeError(`note: ${note}\n`);
     });
 }
 

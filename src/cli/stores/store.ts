@@ -62,16 +62,12 @@ function registerStore(program: Program, context: CliContext): void {
     .command("recover")
     .description("rebuild a store from the remaining copies after it has lost a majority of its voters")
     .argument("<store>", storeHelp)
-    .option(
-      "--lost-are-off",
-      "confirm that the lost voters are powered off; a voter that is still running would keep serving its own, diverging values",
-    )
     .option("--even-empty", "recover even if no running machine has a copy, which loses all values")
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const key = storeTarget(name, flags.namespace);
       const view = await connect(flags, context).stores.recover(key, {
-        lostAreOff: options.lostAreOff === true,
+        lostAreOff: flags.lostAreOff === true,
         evenEmpty: options.evenEmpty === true,
       });
       const keys =

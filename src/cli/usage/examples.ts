@@ -164,7 +164,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   ],
   promises: ["muster promises", "muster promises --node"],
   cohort: ["muster cohort show web"],
-  recover: ["muster recover web", "muster recover db --may-run-twice"],
+  recover: ["muster recover --lost-are-off", "muster recover web", "muster recover db --may-run-twice"],
   restart: [
     "muster restart web --wait",
     "muster restart web --pull always",

@@ -123,6 +123,8 @@ export interface NamespaceChange extends Pick<NamespaceView, "quota" | "use"> {
    * Namespaces that still have access, because their packets cannot be distinguished from this namespace's.
    */
   readonly alike?: readonly string[];
+  /** Says that the change may conflict, on a node that reaches exactly half of the fleet. */
+  readonly notes?: readonly string[];
   /**
    * For a quota change: the nodes that have not confirmed the new quota. All other nodes already enforce it.
    */

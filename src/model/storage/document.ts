@@ -64,6 +64,8 @@ export interface DocumentConditions {
 export interface DocumentWritten {
   readonly etag: string;
   readonly changed: boolean;
+  /** Says that the change may conflict, on a node that reaches exactly half of the fleet. */
+  readonly notes?: readonly string[];
 }
 
 /** A document in a backup. Secret content is sealed. */

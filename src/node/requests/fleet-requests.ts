@@ -62,6 +62,8 @@ import { censusOf } from "../../model/fleet/census.ts";
 import { servePlacement, type PlacementReportsPorts } from "./placement-reports.ts";
 import { confirmOff } from "../fleet/lost-nodes/confirm-off.ts";
 import type { OffNodes } from "../fleet/lost-nodes/off-nodes.ts";
+import { probeReach } from "../fleet/lost-nodes/probe-reach.ts";
+import type { Reach } from "../fleet/lost-nodes/reach.ts";
 import { targetLister } from "../metrics/target-requests.ts";
 
 export interface FleetRequestsPorts extends UsagePorts {
@@ -84,6 +86,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly reachability: Pick<Reachability, "lacksRelay">;
   readonly witnessList: WitnessList;
   readonly offNodes: OffNodes;
+  readonly reach: () => Reach;
   readonly discovery: Discovery;
   readonly peers: Peers;
   readonly clock: Clock;
@@ -152,6 +155,8 @@ export class FleetRequests implements FleetApi {
   }
 
   readonly confirmOff: FleetApi["confirmOff"] = (client) => confirmOff(this.#ports, client);
+
+  readonly reach: FleetApi["reach"] = () => probeReach(this.#ports);
 
   close(): void {
     this.invites.close();
@@ -251,6 +256,7 @@ export class FleetRequests implements FleetApi {
           ...(hasFirewall && { hasFirewall }),
           ...(warnings && isUp(member) && { warnings }),
           ...(isRestarting(member) && { isRestarting: true as const }),
+          ...(this.#ports.offNodes.has(member.id) && { isOff: true as const }),
           ...(keepsCopies && { keepsCopies }),
           ...(shutdown && { isShuttingDown: true as const }),
           ...omitUndefined({ relays: this.#relayNames(member) }),

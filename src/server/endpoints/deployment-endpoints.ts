@@ -32,6 +32,7 @@ import {
   scaleSchema,
   verifyCopiesBody,
 } from "../requests/request-schemas.ts";
+import { isUnchangedSpec } from "../requests/unchanged-spec.ts";
 import { freshnessCheck } from "../http/stale-reads.ts";
 
 /** Escapes in JSON can double the size of a document. */
@@ -88,6 +89,8 @@ export const deploymentEndpoints = [
     takes: specBody,
     headers: [idempotent, createOnly, basis, pinsHeader, orderHeader, protocolHeader],
     response: json("write"),
+    changesNoSpec: ({ api, given: spec, headers }) =>
+      isUnchangedSpec(api.deployments, spec, { ...pinsOf(headers), ...orderIn(headers, spec) }),
     async handle({ api, caller, key, given: spec, headers, isGivenUp }) {
       assertSameDeployment(spec, key);
       assertNotRedacted(spec);
@@ -196,6 +199,8 @@ export const deploymentEndpoints = [
     takes: query(restartQuery),
     headers: [idempotent, pinsHeader],
     response: json("restart"),
+    // A program's restart is a repair, as when the tasks add-on reschedules a task.
+    changesNoSpec: ({ given, caller }) => given.replica !== undefined || caller.program !== undefined,
     async handle({ api, caller, key, given: { replica, container }, headers, isGivenUp }) {
       if (replica === undefined)
         return valueOf(
@@ -216,6 +221,7 @@ export const deploymentEndpoints = [
     takes: body(rolloutSchema),
     headers: [idempotent],
     response: json("write"),
+    changesNoSpec: ({ given }) => given.kind === "replace-replica",
     handle: async ({ api, caller, key, given, headers, isGivenUp }) =>
       valueOf(await api.deployments.steer(key, given, writeOptions({ caller, headers, isGivenUp }))),
   }),

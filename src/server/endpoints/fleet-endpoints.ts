@@ -121,6 +121,15 @@ export const fleetEndpoints = [
   }),
   endpoint({
     method: "POST",
+    path: "/v1/nodes/off",
+    needs: "operate",
+    summary: "Confirm that the machines that are lost now are off, until one of them returns",
+    takes: noInput,
+    response: json("nodesOff"),
+    handle: async ({ api, isGivenUp }) => valueOf(await api.fleet.confirmOff({ isGivenUp })),
+  }),
+  endpoint({
+    method: "POST",
     path: "/v1/nodes/labels",
     needs: "operate",
     summary: "Change the labels and taints of a node; null removes a label, and false removes a taint",

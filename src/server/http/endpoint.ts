@@ -29,6 +29,7 @@ import { authorize } from "../permissions/programs.ts";
 import { redacted } from "../permissions/redact.ts";
 import { bytesResponse, eventsResponse, linesResponse } from "./streams.ts";
 import type { RequestObserver } from "./request-observer.ts";
+import { withMinorityCheck } from "./minority-writes.ts";
 import { markStale } from "./stale-reads.ts";
 
 type Method = "GET" | "POST" | "PUT" | "DELETE";
@@ -270,12 +271,16 @@ export function endpoint<
   Result,
 >({
   handle,
+  changesNoSpec = () => false,
   ...description
 }: Description<M, Path, Kind, Given, Result> & {
   readonly handle: (call: Call<Given>) => Promise<Result> | Result;
+  /** Selects the requests that a minority accepts although it refuses the route (minority-writes.ts). */
+  readonly changesNoSpec?: (call: Call<Given>) => Promise<boolean> | boolean;
 }): Endpoint<M, Path, Kind, Given, Result> {
   const { takes, response } = description;
   const isStreaming = ["lines", "events", "bytes"].includes(response.doc.kind);
+  const route = `${description.method} ${description.path}`;
   const isLong = takes.kind === "archive" || isStreaming;
   return {
     ...description,
@@ -316,7 +321,13 @@ export function endpoint<
       const redactResponse = description.needs === "reveal" ? <T>(value: T): T => value : redact;
       try {
         const connection = { request, server, abort, witness: parts.witness, redact: redactResponse };
-        return await response.respond(await handle(call), connection);
+        const { params, isGivenUp } = call;
+        const write = { route, fleet: parts.api.fleet, caller, params, isGivenUp };
+        const result = await withMinorityCheck(
+          { ...write, changesNoSpec: () => changesNoSpec(call) },
+          (mustStop) => handle(Object.assign(call, { isGivenUp: mustStop })),
+        );
+        return await response.respond(result, connection);
       } catch (error) {
         abort.abort();
         withdrawn?.throwIfAborted();

@@ -181,6 +181,7 @@ function fleetFor(api: FleetApi, caller: Caller): FleetApi {
   return {
     status: () => api.status(),
     isInMinority: () => api.isInMinority(),
+    reach: () => api.reach(),
     nodes: () => api.nodes(),
     async listNodes(query) {
       requirePermission(caller, "look", query.namespace);

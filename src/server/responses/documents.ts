@@ -15,12 +15,16 @@ const document: Checked<Document> = v.strictObject({
   isStale: v.exactOptional(v.literal(true)),
 });
 const documents: Checked<readonly DocumentView[]> = v.array(v.strictObject(documentViewEntries));
-const documentWritten: Checked<DocumentWritten> = v.strictObject({ etag: v.string(), changed: v.boolean() });
+const changedEntries = {
+  changed: v.boolean(),
+  notes: v.exactOptional(v.pipe(v.array(v.string()), v.readonly())),
+};
+const documentWritten: Checked<DocumentWritten> = v.strictObject({ etag: v.string(), ...changedEntries });
 const documentBackup = v.strictObject({
   document: v.strictObject(savedDocumentEntries),
   isStale: v.boolean(),
 });
-const documentDeleted = v.strictObject({ changed: v.boolean() });
+const documentDeleted = v.strictObject(changedEntries);
 const versionDocuments: Checked<readonly VersionDocument[]> = v.array(v.strictObject(versionDocumentEntries));
 
 export const documentResponses = {

@@ -88,6 +88,9 @@ export function nodeViewOf(count: Checked<number>, resources: Checked<Resources>
         description("The machine is shutting down or, if the node is not alive, has shut down."),
       ),
     ),
+    isOff: exactOptional(
+      pipe(literal(true), description("An operator has confirmed that the machine is off.")),
+    ),
     keepsCopies: exactOptional(
       pipe(literal(true), description("The node keeps its second copies during its drain or shutdown.")),
     ),

@@ -17,7 +17,7 @@ import {
   type GenericSchema,
 } from "valibot";
 import type { ReplicaLogLine } from "../../api/containers.ts";
-import type { FleetApi, MarkedNode, ForgottenView, NodeAvailability } from "../../api/fleet.ts";
+import type { FleetApi, MarkedNode, ForgottenView, OffView, NodeAvailability } from "../../api/fleet.ts";
 import type { WriteResponse } from "../../api/writes.ts";
 import { warningFields } from "../../wire/schemas/warnings.ts";
 import { runsViewOf } from "../../wire/schemas/job.ts";
@@ -285,6 +285,7 @@ export const responses = {
       ),
     }),
   ),
+  nodesOff: of<OffView>(strictObject({ off: array(strictObject({ id: string(), name: string() })) })),
   nodeForgotten: of<ForgottenView>(
     strictObject({
       node: string(),
@@ -391,6 +392,7 @@ export const responses = {
         ),
       ),
       withinMs: described(count, "Time within which every reachable machine enforces the change."),
+      notes: exactOptional(texts),
       ...quotaAndUse,
       unreachable: exactOptional(described(texts, "Machines that have not confirmed the quota.")),
       confirmedShare,

@@ -37,7 +37,6 @@ export class OffNodes {
   readonly #listeners: (() => void)[] = [];
   #held: Confirmation = { serial: 0, off: none };
   #ids: ReadonlySet<NodeId> = new Set();
-  /** True until a restarted agent has asked the other members whether its confirmation has ended. */
   #isUnchecked = false;
   #comparisons = 0;
   #cancel = (): void => {};
@@ -81,6 +80,11 @@ export class OffNodes {
   /** The machines that are confirmed to be off. The array is replaced on each change. */
   get all(): Machines {
     return this.#isUnchecked ? none : this.#held.off;
+  }
+
+  /** True until a restarted agent has asked the other members whether its confirmation has ended. */
+  get isUnchecked(): boolean {
+    return this.#isUnchecked;
   }
 
   /** Returns whether an operator has confirmed that the machine is off. */
