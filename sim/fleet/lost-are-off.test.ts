@@ -89,6 +89,20 @@ test("machines that the member list has dropped still count, and can be confirme
   expect(seenBy(0)).toEqual({ off: namesAt(1, 2), isMinority: false });
 });
 
+test("with partial views, a quarter of the fleet is a minority until the rest is confirmed to be off", async () => {
+  await boot(24, 12);
+  for (const node of world.nodes.slice(6)) world.powerOff(node);
+  await world.run(30_000);
+  const shares = async (): Promise<unknown> =>
+    world.settle(
+      Promise.all(world.live.map(async (node) => (await agentOf(node).fleet.reach()).share)),
+      5_000,
+    );
+  expect(await shares()).toEqual(Array(6).fill("minority"));
+  await confirm(0);
+  expect(await shares()).toEqual(Array(6).fill("majority"));
+});
+
 test("with partial views, the confirmation and its end reach every machine", async () => {
   await boot(24, 12);
   powerOff(5);

@@ -83,14 +83,12 @@ function cutOff(node: number): void {
     if (other !== world.node(node)) world.net.cut(world.node(node).id, other.id);
 }
 
-async function expectRefusal(node: number, words: string, withinMs = 2_000): Promise<void> {
-  const began = world.clock.now();
+async function expectRefusal(node: number, words: string): Promise<void> {
   const { code, errors } = await muster(node, words);
   expect(`${words}: ${code} ${errors}`).toMatch(/: 1 .*fewer than half.*--lost-are-off/s);
-  expect(world.clock.now() - began, words).toBeLessThan(withinMs);
 }
 
-test("a machine that is cut off refuses each kind of change within two seconds, and changes nothing", async () => {
+test("a machine that is cut off refuses each kind of change, and changes nothing", async () => {
   await boot(3);
   const writes = endpoints.flatMap(({ method, path }) => (method === "GET" ? [] : `${method} ${path}`));
   expect(Object.keys(minorityRules).sort()).toEqual(writes.sort());
@@ -103,7 +101,7 @@ test("a machine that is cut off refuses each kind of change within two seconds, 
     release("two"),
     objects("two"),
     ...["run web --name other", "scale web 1", "restart web", "stop web", "rollout undo web"],
-    ...["rollout pause web", "delete web", "namespace close default", "namespace quota default --replicas 9"],
+    ...["rollout pause web", "delete web", "namespace open default", "namespace quota default --replicas 9"],
   ])
     await expectRefusal(3, words);
   const document = clientOf(3).documents.put({ ...key, content: "text" });
@@ -118,17 +116,24 @@ test("a machine that is cut off refuses each kind of change within two seconds, 
   await must(3, "scale web 3");
 });
 
-test.each([0, 1_500, 4_000])("a change %d ms after a cut is refused", async (afterMs) => {
+test.each([0, 1_500, 4_000])("a change %d ms after a cut is refused within two seconds", async (afterMs) => {
   await boot(3);
+  const client = clientOf(3);
+  const { spec } = await process.settle(client.inspect(key));
   cutOff(3);
   await process.run(afterMs);
-  await Promise.all([
-    expectRefusal(3, "scale web 1"),
-    expectRefusal(3, "namespace close default"),
-    expectRefusal(3, "run web --name other"),
-    // The reads of an apply wait for a leader first.
-    expectRefusal(3, release("two"), 8_000),
-  ]);
+  const writes = [
+    client.scale(key, 1),
+    client.delete(key),
+    client.declare({ ...spec, replicas: 1 }, { createOnly: false }),
+    client.declare({ ...spec, name: "other" }, { createOnly: true }),
+    client.setNamespace("default", false),
+  ];
+  const outcomes = await process.settle(Promise.all(writes.map(outcomeOf<unknown>)), 2_000);
+  for (const outcome of outcomes)
+    expect(outcome).toMatchObject({
+      error: { code: "no-quorum", next: expect.stringContaining("/v1/nodes/off") },
+    });
 });
 
 test("a write that loses the majority on its way stops, instead of waiting for a recovery", async () => {
@@ -167,6 +172,16 @@ test("an operator's confirmation covers all later commands, until a machine retu
   await expectRefusal(3, "scale web 2");
 });
 
+test("an editor recovers a store with --lost-are-off, which confirms nothing for the fleet", async () => {
+  await boot(3);
+  await must(1, "store set web greeting hello");
+  await process.run(5_000);
+  for (const node of [1, 2]) world.powerOff(world.node(node));
+  await process.run(8_000);
+  await must(3, "store recover web --lost-are-off", editor);
+  await expectRefusal(3, "scale web 1");
+});
+
 test("a minority accepts the work of an add-on, but no change by another program", async () => {
   await boot(3);
   cutOff(3);
@@ -185,16 +200,16 @@ test("one machine of two accepts changes, and says once that they may conflict",
   world.powerOff(world.node(2));
   await process.run(15_000);
   for (const words of [
-    ...["scale web 1", release("two"), "restart web", "rollout undo web", "stop web", "start web"],
+    ...["scale web 1", release("two"), "restart web", "rollout undo web", "stop web", "scale web 2"],
     ...[
       "run web --name other",
       "delete other",
-      "namespace close default",
+      "namespace open default",
       "namespace quota shop --replicas 9",
     ],
-    objects("one"),
   ])
     expect([words, (await must(1, words)).match(/may conflict/g)?.length]).toEqual([words, 1]);
+  expect(await must(1, objects("one"))).toMatch(/settings: this change may conflict/);
 });
 
 test("a starting agent, and a machine whose peers have shut down on purpose, accept changes", async () => {

@@ -6,12 +6,6 @@ import type { Confinement } from "../model/permissions/confinement.ts";
 /** An agent answers a write to a deployment, store or document within this time. Clients must wait longer. */
 export const writeDeadlineMs = 30_000;
 
-/** The start of the `no-quorum` message with which a minority refuses a change. A retry soon fails again. */
-export const minorityRefusal = "this node reaches fewer than half of the fleet's";
-
-/** The start of the note on a change that exactly half of the fleet has accepted. */
-export const conflictNote = "this change may conflict with changes on";
-
 /** The response to a write, sent once the write is durable on a majority of the cohort. */
 export interface WriteResponse {
   readonly deployment: DeploymentId;

@@ -35,6 +35,7 @@ test.skipIf(!isLong || missing.length > 0)(
       for (const letter of "abc") await fleet.client("n1").documents.put(large("shop", letter));
       await untilStored("n3", large("shop", "c"));
       await Promise.all(["n1", "n2"].map((machine) => fleet.lab("kill", machine)));
+      await fleet.client("n3").confirmOff();
 
       const { documents } = fleet.client("n3");
       await untilStored("n3", large("shop", "c"));

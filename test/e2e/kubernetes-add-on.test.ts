@@ -62,6 +62,7 @@ describe.skipIf(!isLong || !canRun("Helm through the ingress", needs))("Helm thr
     const free = (await fleet.nodes("n1")).find(({ id }) => replicas.every(({ node }) => node !== id));
     const last = defined(free, "a machine without the add-on").name;
     await labOf(fleet).kill(...fleet.machines.filter((machine) => machine !== last));
+    await fleet.client(last).confirmOff();
     await lab.point(host, [last]);
     await untilAvailable();
     await changeRelease();

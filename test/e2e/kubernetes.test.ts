@@ -92,6 +92,7 @@ describe.skipIf(!canRun("kubectl and Helm in a lab", needs))("kubectl and Helm i
     await untilPage(first, "shop", "hello 1");
     if (isLong) await closeServers();
     await labOf(fleet).kill("n1", "n2");
+    await fleet.client("n3").confirmOff();
 
     const last = isLong ? serverOn("n3") : first;
     await Promise.all([

@@ -152,11 +152,9 @@ describe.if(isLong && missing.length === 0)("a partition of 16 machines into 6 a
     );
   });
 
-  test("each side runs a new job", async () => {
-    for (const machine of [large(), small()]) {
-      await apply(machine, { name: `job-${machine}`, job: {}, command: ["echo", "done"] });
-      await untilPrints(/done/, machine, "logs", `job-${machine}`);
-    }
+  test("the large side runs a new job", async () => {
+    await apply(large(), { name: "job", job: {}, command: ["echo", "done"] });
+    await untilPrints(/done/, large(), "logs", "job");
   });
 
   test("after the network heals, the sides merge and the replica with the volume has not restarted", async () => {
@@ -164,7 +162,7 @@ describe.if(isLong && missing.length === 0)("a partition of 16 machines into 6 a
     for (const machine of [small(), large()]) {
       await fleet.untilListed(machine, ring.toSorted());
       await fleet.untilExactly(machine, "web", 3);
-      await untilPrints(/(^default .* ok.*\n){6}/m, machine, "ps");
+      await untilPrints(/(^default .* ok.*\n){5}/m, machine, "ps");
     }
     await untilPrints(/kept/, large(), "exec", "db", "--", "cat", "/data/row");
     expect<unknown>(fleet.containers("db").map(({ container }) => container)).toEqual([database]);

@@ -66,7 +66,8 @@ describe.skipIf(missing.length > 0 && process.env["CI"] !== "true").each(fleets)
       await fleet.lab("cut", alone);
       await fleet.untilDead(alone, other);
       const value = `without ${alone}`;
-      await declare(alone, `only ${alone}`);
+      if (alone === "n3") await declare(alone, `only ${alone}`);
+      else expect((await fleet.on(alone, "scale", "web", "2")).errors).toContain("--lost-are-off");
       await declare(other, value);
       await retry(other, "", "store", "set", "notes", "side", value);
       await lock(other);
@@ -82,9 +83,9 @@ describe.skipIf(missing.length > 0 && process.env["CI"] !== "true").each(fleets)
         });
         expect(await retry(machine, "", "store", "get", "notes", "side")).toBe(value);
       }
-      await waitFor("the events have the other side's change as a conflict", async () => {
+      await waitFor("the events have only the base release's change as a conflict", async () => {
         const conflicts = (await fleet.text(other, "events", "web")).match(/ {2}conflict {2}.*/g) ?? [];
-        return conflicts.length === (alone === "n3" ? 1 : 2) || notYet(conflicts.join("\n"));
+        return conflicts.length === 1 || notYet(conflicts.join("\n"));
       });
       await fleet.untilExactly(other, "web", 1);
       await lock(alone);

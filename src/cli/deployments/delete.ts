@@ -13,7 +13,7 @@ import { allOf, allOption, nameUnlessAll } from "./all-flag.ts";
 import { keptServiceNotes } from "./compose-notes.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
-import { deletionLine, showWrites, waitTimeoutMsDefault } from "./writes.ts";
+import { conflictNotesOf, deletionLine, showWrites, waitTimeoutMsDefault } from "./writes.ts";
 import { declaredKeys } from "../../applying/declared.ts";
 import { asBuiltOption, envFileOption, fileOption, profileOption, readFiles } from "./apply/file-flags.ts";
 import { messageOutput } from "./apply/file-messages.ts";
@@ -121,7 +121,10 @@ export function registerDelete(program: Program, context: CliContext): void {
           waitUntilGone(client, key, response, wait),
         );
       await show(context, flags, { ...key, ...response }, () => deletionLine(key, options.wait === true));
-      await printNotes(context, flags, [...(await deletedAddOnLines(client, [key])).values()]);
+      await printNotes(context, flags, [
+        ...conflictNotesOf(response),
+        ...(await deletedAddOnLines(client, [key])).values(),
+      ]);
       await noteRemainingSnapshots(context, flags, client, [key]);
     });
 }

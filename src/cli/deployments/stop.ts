@@ -12,7 +12,7 @@ import { allOf, allOption, nameUnlessAll } from "./all-flag.ts";
 import { hasRunningService } from "./compose-notes.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
-import { showWrites, stopLine, waitTimeoutMsDefault } from "./writes.ts";
+import { conflictNotesOf, showWrites, stopLine, waitTimeoutMsDefault } from "./writes.ts";
 import { isBackupAddOn } from "../../client/queries/backup-status.ts";
 import { formatStoppedBackups } from "../../format/backup-advice.ts";
 import { printNotes } from "../volumes/snapshots/progress.ts";
@@ -51,6 +51,7 @@ export function registerStop(program: Program, context: CliContext): void {
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
       const response = await client.scale(key, 0);
       await noteGitops([{ key, response }]);
+      await printNotes(context, flags, conflictNotesOf(response));
       if (options.wait === true)
         await waitWithProgress(context, options.timeout, (wait) =>
           waitUntilReady(client, key, response, wait),

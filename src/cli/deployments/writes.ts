@@ -2,7 +2,7 @@
  * Shared output and `--wait` handling for commands that change deployments. A `Write` is one accepted change
  * of one deployment.
  */
-import { conflictNote } from "../../api/writes.ts";
+import { isCause } from "../../model/causes/parse.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { kindOf } from "../../applying/kinds.ts";
 import { nothingWritten, type SeveralWrites } from "../../applying/batch-writes.ts";
@@ -99,6 +99,11 @@ export async function showWrites(
   if (failures.length === 1) throw failures[0];
 }
 
+/** Returns the only notes that matter after a stop or a deletion. */
+export function conflictNotesOf({ notes }: Pick<Write["response"], "notes">): readonly string[] {
+  return notes.filter((note) => isCause(note, "may-conflict"));
+}
+
 /** Prints each note once. With `--json`, the notes are part of the result instead. */
 export async function printWriteNotes(
   { console }: CliContext,
@@ -106,9 +111,7 @@ export async function printWriteNotes(
   { json, printed = new Set() }: Pick<WriteFlags, "json" | "printed">,
 ): Promise<void> {
   for (const write of json === true ? [] : writes)
-    for (const note of notesOf(write).filter(
-      (one) => write.end === undefined || one.includes(conflictNote),
-    )) {
+    for (const note of write.end === undefined ? notesOf(write) : conflictNotesOf(write.response)) {
       const line = withoutControlChars(`note: ${formatSubject(write.key)}: ${note}\n`);
       if (!printed.has(line)) await console.writeError(line);
       printed.add(line);

@@ -62,6 +62,11 @@ function registerStore(program: Program, context: CliContext): void {
     .command("recover")
     .description("rebuild a store from the remaining copies after it has lost a majority of its voters")
     .argument("<store>", storeHelp)
+    // The root command parses this flag. An editor's flag covers only this store.
+    .option(
+      "--lost-are-off",
+      "confirm that the lost voters are powered off; a voter that is still running would keep serving its own, diverging values",
+    )
     .option("--even-empty", "recover even if no running machine has a copy, which loses all values")
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();

@@ -1,5 +1,5 @@
 /** Reads and writes single objects, for the API server. */
-import { minorityRefusal } from "../../api/writes.ts";
+import { isCause } from "../../model/causes/parse.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { Leases } from "./leases.ts";
@@ -221,7 +221,7 @@ class FleetObjectStore implements ObjectStore {
           const mayBeReleased = error instanceof InvalidObject || hasCode(error, "unplaceable", "over-quota");
           if (attempt === 1 && mayBeReleased && (await queue.reconcilePending())) continue;
           const isTransient = isConcurrentWrite(error) || hasCode(error, "no-steward", "no-quorum");
-          if (errorMessage(error).startsWith(minorityRefusal)) throw doubt ?? error;
+          if (isCause(errorMessage(error), "in-minority")) throw doubt ?? error;
           if (!isTransient || performance.now() > untilMs) throw doubt ?? error;
           await Bun.sleep(50 * attempt);
         }

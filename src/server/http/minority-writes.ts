@@ -4,7 +4,7 @@
  */
 import type { FleetApi, ReachView } from "../../api/fleet.ts";
 import type { Route } from "../../api/routes.ts";
-import { conflictNote, minorityRefusal } from "../../api/writes.ts";
+import { causeText } from "../../model/causes/cause.ts";
 import { hasRole, type Caller } from "../../model/permissions/caller.ts";
 import { isOwn } from "../../model/permissions/program.ts";
 import {
@@ -140,7 +140,7 @@ function afterLoss(error: unknown, reach: ReachView, caller: Caller): unknown {
 
 function withConflictNote<Result>(result: Result, reach: ReachView): Result {
   const { changed, notes = [] } = result as { changed?: boolean; notes?: readonly string[] };
-  const note = `${conflictNote} ${namesOf(reach)}, which this node cannot reach`;
+  const note = causeText("may-conflict", { nodes: namesOf(reach) });
   return changed === true ? { ...result, notes: [...notes, note] } : result;
 }
 
@@ -150,7 +150,7 @@ function minorityProblem(reach: ReachView, caller: Caller): Problem {
     : "ask an operator to run muster recover --lost-are-off";
   return {
     code: "no-quorum",
-    message: `${minorityRefusal} ${reach.size} machines, and the others (${namesOf(reach)}) may still be running; nothing was changed`,
+    message: causeText("in-minority", { size: String(reach.size), nodes: namesOf(reach) }),
     next: `use one of the other machines; if they are all powered off, ${confirm}`,
   };
 }

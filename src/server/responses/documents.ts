@@ -15,9 +15,10 @@ const document: Checked<Document> = v.strictObject({
   isStale: v.exactOptional(v.literal(true)),
 });
 const documents: Checked<readonly DocumentView[]> = v.array(v.strictObject(documentViewEntries));
+const texts: Checked<readonly string[]> = v.array(v.string());
 const changedEntries = {
   changed: v.boolean(),
-  notes: v.exactOptional(v.pipe(v.array(v.string()), v.readonly())),
+  notes: v.exactOptional(texts),
 };
 const documentWritten: Checked<DocumentWritten> = v.strictObject({ etag: v.string(), ...changedEntries });
 const documentBackup = v.strictObject({

@@ -86,6 +86,14 @@ export const requestRows = {
     shown: "{subject} requests {privilege}, which only an operator may add to a deployment",
   },
   "host-port": { stored: "the machines' port {port}", shown: "the host port {port}" },
+  // A refusal and a note of the node that receives the request. No cohort stores them.
+  "in-minority": {
+    stored:
+      "this node reaches fewer than half of the fleet's {size:text} machines, and the others ({nodes:text}) may still be running; nothing was changed",
+  },
+  "may-conflict": {
+    stored: "this change may conflict with changes on {nodes:text}, which this node cannot reach",
+  },
   // Next steps.
   "retry-after-deletion": {
     stored: "try again when it is gone",
