@@ -51,6 +51,9 @@ on() {
   show muster lab exec "$machine" -- muster "$@"
 }
 
+# Unlike --wait, this check does not include the 5 s trial of a new version.
+is_running() { muster lab exec n1 -- muster inspect "$1" --json | grep -E '"ready": ?true' >/dev/null; }
+
 # Repeats a command until it succeeds. The first argument describes the awaited state.
 wait_until() {
   local state=$1 deadline=$((SECONDS + 120))
@@ -141,12 +144,14 @@ on n3 ps
 on n3 logs web
 
 say "running a client that calls the service by name five times a second"
-on n2 run "$registry/page:1" --name client --wait -- visit
+on n2 run "$registry/page:1" --name client -- visit
+wait_until "the client runs" is_running client
 sleep 2
 on n1 logs client --tail 5
 
 say "publishing a port, which every machine serves"
-on n2 run "$registry/page:1" --name site --publish 8080:80 --wait
+on n2 run "$registry/page:1" --name site --publish 8080:80
+wait_until "the site runs" is_running site
 on n2 inspect site
 for address in 10.99.0.1 10.99.0.2 10.99.0.3; do
   show muster lab exec switch -- curl -sS -m 2 "http://$address:8080/" || true
@@ -222,7 +227,7 @@ else
   mkdir "$work/postgres"
   image=$(bun scripts/postgres-image.ts "$work/postgres")
   muster lab exec switch -- skopeo copy --quiet --dest-tls-verify=false "$image" "docker://$registry/postgres:1"
-  on n1 run "$registry/postgres:1" --name db --volume data:/data --copies 2 --failover fast --storage 256Mi --wait -- postgresql-serve
+  on n1 run "$registry/postgres:1" --name db --volume data:/data --copies 2 --failover fast --storage 256Mi -- postgresql-serve
   wait_until "PostgreSQL accepts queries" sql n1 "SELECT 1"
   wait_until "both copies are current" find_copies
   on n1 volume ls

@@ -250,10 +250,10 @@ async function pods(image: string, bare: BareSubject): Promise<void> {
   const manifest = join(root, "pods.json");
   await Bun.write(manifest, podManifest(image, ourMark));
   const up = await timeOf(async () => {
-    await muster.cli("apply", "-f", manifest, "--wait", "--timeout", "5m");
+    await muster.cli("apply", "-f", manifest);
+    await untilProgramsRun(ourMark, 2 * count, 300_000);
     for (const { address } of (await muster.view("pods")).replicas) await untilResponds(address);
   });
-  await untilProgramsRun(ourMark, 2 * count);
   const down = await timeOf(() => muster.removeOne("pods"));
   print(`conmon and runc alone, ${3 * count} containers up`, bareUp / 1_000, "s");
   print(`muster, ${count} replicas of 3 containers up and answering`, up / 1_000, "s");
@@ -283,11 +283,10 @@ async function many(image: string, bare: BareSubject): Promise<void> {
   const bareUp = await timeOf(() => eachInParallel(steps));
   const bareDown = await timeOf(() => eachInParallel(ids.map((id) => () => bare.remove(id))));
   const ourMark = nextMark();
-  const wait = ["--wait", "--timeout", "5m"];
-  const up = await timeOf(() =>
-    muster.cli("run", image, "--name", "many", "-r", String(count), ...wait, "--", ...program(ourMark)),
-  );
-  await untilProgramsRun(ourMark, count);
+  const up = await timeOf(async () => {
+    await muster.cli("run", image, "--name", "many", "-r", String(count), "--", ...program(ourMark));
+    await untilProgramsRun(ourMark, count, 300_000);
+  });
   const down = await timeOf(() => muster.removeOne("many"));
   print(`conmon and runc alone, ${count} containers up`, bareUp / 1_000, "s");
   print(`muster, ${count} replicas up`, up / 1_000, "s");

@@ -24,6 +24,8 @@ export interface MemoryNodeOptions {
   /** The CPU architecture of all machines. The default is amd64. */
   readonly architecture?: string;
   readonly viewSize?: number;
+  /** Waits last for the whole trial of a new version, which test/preload.ts otherwise shortens. */
+  readonly hasFullTrial?: boolean;
   readonly doubles?: Doubles;
   readonly capacity?: WorldOptions["capacity"];
   /** Additional listeners of the API, besides its socket. */
@@ -58,6 +60,7 @@ export async function createMemoryNode(options: MemoryNodeOptions = {}): Promise
     doubles,
     ...(options.viewSize && { viewSize: options.viewSize }),
     capacity: options.capacity,
+    testTrialMs: options.hasFullTrial ? undefined : Number(process.env["TEST_MUSTER_TRIAL_MS"]) || undefined,
   });
   for (const name of ["deaf", ...images])
     world.registry.publish(name, {
@@ -98,6 +101,7 @@ export async function createMemoryNode(options: MemoryNodeOptions = {}): Promise
  * - `cat` echoes stdin, and `exit 3` exits with 3.
  * - `flood 9` prints nine bytes, and `fatal 9` prints nine red lines and fails.
  * - `/job 3` is an image's program that works briefly and exits with 3.
+ * - `/crash-after 3000` is an image's program that fails after 3 s.
  * - `/deaf` is an image's program that only SIGKILL stops.
  *
  * Other programs of images print hello and wait. Nothing else can be run.
@@ -110,6 +114,7 @@ function programOf([program = "", argument]: readonly string[]): MemoryProgram {
   if (program === "flood")
     return { ...ends, output: [{ stream: "stdout", text: "x".repeat(Number(argument) - 1) }] };
   if (program === "/job") return { ...ends, endsAfterMs: 100, exitCode: Number(argument ?? 0) };
+  if (program === "/crash-after") return { ...ends, endsAfterMs: Number(argument), exitCode: 1 };
   if (program === "fatal") {
     const texts = Array.from({ length: Number(argument) }, (_, at) => `\u001b[31mFATAL\u001b[0m\b${at + 1}`);
     return { ...ends, exitCode: 1, output: texts.map((text) => ({ stream: "stderr", text })) };

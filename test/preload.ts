@@ -20,6 +20,9 @@ setDefaultTimeout(rounds(isSimulation ? 2_400_000 : 600_000, 2_400_000));
 // All property tests use the run's seed.
 fc.configureGlobal({ seed: runSeed });
 
+// The suites wait for hundreds of new versions. A crash at the start still shows within this time.
+process.env["TEST_MUSTER_TRIAL_MS"] ??= "500";
+
 // Tests assert file modes, which must not depend on the developer's umask.
 process.umask(0o022);
 

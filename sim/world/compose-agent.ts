@@ -225,6 +225,7 @@ export function composeAgent(world: SharedWorld, node: SimulatedNode, logger: Lo
       fleetPrefix: "fd000001",
       seeds: seedsOf(world, node),
       viewSize: world.options.viewSize,
+      testTrialMs: world.options.testTrialMs,
       joinAt: [],
       outboundOnly: node.outboundOnly,
       standbyImages: node.standbyImages ?? "on",

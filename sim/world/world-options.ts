@@ -67,4 +67,5 @@ export interface WorldOptions {
   readonly behindNat?: readonly number[] | undefined;
   /** Gives the fleet partial views of this size. */
   readonly viewSize?: number | undefined;
+  readonly testTrialMs?: number | undefined;
 }

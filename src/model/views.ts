@@ -149,6 +149,8 @@ export interface ReplicaView {
   readonly ready: boolean;
   /** Absent while the replica is awake. A replica that is `asleep` or `waking` is running and ready. */
   readonly sleep?: OpenEnum<SleepStatus>;
+  /** How much longer a ready replica must run to show that it works. Only the leader's responses have it. */
+  readonly trialLeftMs?: number;
   readonly restarts: number;
   readonly exitCode?: number;
   readonly message?: string;
@@ -286,8 +288,8 @@ export interface RolloutView {
   readonly version: number;
   readonly declaredMs: number;
   /**
-   * `done` means that the version has run in all replicas for a while. A deployment's first version is `done`
-   * once a replica has started.
+   * `done` means that the version has passed its trial in all replicas, and is no longer rolled back
+   * automatically.
    */
   readonly status: OpenEnum<(typeof rolloutStatuses)[number]>;
   /**

@@ -397,6 +397,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       commit: options.commit,
       architecture,
       protocolVersions,
+      testTrialMs: Number(process.env["TEST_MUSTER_TRIAL_MS"]) || undefined,
       ...omitUndefined({ zone: options.zone }),
       labels: options.labels,
       ...omitUndefined({ recoverAfterMs: options.recoverAfterMs }),

@@ -418,6 +418,7 @@ export class Modules {
       {
         ...ports,
         peers: this.peers,
+        testTrialMs: this.#options.testTrialMs,
         search: (member, effect) => void this.#subscriptions.search(member, effect),
         reserveStop: (record, promise) => reserveForLeader(ports, this.requests.deployments, record, promise),
         publishRecord: (record) => this.directory.announce(record),

@@ -119,6 +119,8 @@ export interface AgentOptions {
   /** Addresses at which members may be found, without known node ids. */
   readonly joinAt: readonly Address[];
   readonly log: LogOptions;
+  /** Shortens the trial of new versions for the waits of tests. */
+  readonly testTrialMs?: number | undefined;
   /**
    * How long a majority of a deployment's voters must be dead before it is recovered automatically. Undefined
    * means never.

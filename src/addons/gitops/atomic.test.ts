@@ -12,7 +12,6 @@ import { problemsOf } from "./problems.ts";
 import { round } from "./round.ts";
 import { statusLines, type Status } from "./status.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import { speedUpUptime } from "../../client/waiting/testing/fast-uptime.ts";
 
 const self = { namespace: "shop", name: "gitops" };
 const application = { ...self, application: self.name };
@@ -53,7 +52,6 @@ const history = async () =>
     ({ commit, undoTo }) => `${commit?.id}${undoTo === undefined ? "" : " restored"}`,
   );
 
-speedUpUptime();
 beforeEach(async () => {
   node = await createMemoryNode();
   editor = userAt(node, { name: "gitops", role: "editor", namespaces: ["shop"] });

@@ -13,7 +13,7 @@ import { isCausedByCommit, linesOf, shortened } from "./errors.ts";
 import { intervalMs } from "./interval.ts";
 import type { Save, Status } from "./status.ts";
 import { sourceOf } from "./declarations.ts";
-import { settlingOf } from "./settling.ts";
+import { PollHistory } from "../../client/waiting/poll-history.ts";
 
 export const releaseAuthor = "GitOps";
 export const timeoutDefault = "10m";
@@ -51,10 +51,11 @@ export async function watchRelease(
   if (watch.isWritten || (last.outcome === "in-progress" && faults.length === 0)) {
     // An outage that began during a long pause is not the fault of the release.
     const ageMs = pauseVersion === undefined ? 0 : Date.now() - atMs;
+    const kept = pollHistories.get(client);
+    const polls = kept?.number === number ? kept.polls : new PollHistory();
+    pollHistories.set(client, { number, polls });
     const parts = await Promise.all(
-      expectedVersions(self.namespace, last).map((one) =>
-        readProgress(client, [one], ageMs, settlingOf(running)),
-      ),
+      expectedVersions(self.namespace, last).map((one) => readProgress(client, [one], ageMs, polls)),
     );
     const failed = parts.find(({ outcome }) => outcome === "failed");
     if (failed !== undefined) return fail(failed.cause ?? "a deployment failed");
@@ -72,6 +73,12 @@ export async function watchRelease(
   if ((await waitedMs(running, watch, changed, isAllowed)) >= intervalMs(timeout))
     return fail(`the release was not complete after ${timeout}`);
 }
+
+/** The polls of the release that each add-on waits for, by its client. */
+const pollHistories = new WeakMap<
+  RunContext["client"],
+  { readonly number: number; readonly polls: PollHistory }
+>();
 
 /** The current wait of each add-on, by its client. `since` is on the monotonic clock. */
 const waits = new WeakMap<RunContext["client"], { readonly id: string; readonly since: number }>();

@@ -16,7 +16,6 @@ import {
 import type { MusterClient } from "../../client/muster-client.ts";
 import { round } from "./round.ts";
 import type { Status } from "./status.ts";
-import { speedUpUptime } from "../../client/waiting/testing/fast-uptime.ts";
 
 const self = { namespace: "shop", name: "gitops" };
 const web = { namespace: "shop", name: "web" };
@@ -25,7 +24,6 @@ let editor: User;
 let client: MusterClient;
 let output: string[];
 
-speedUpUptime();
 beforeEach(async () => {
   node = await createMemoryNode();
   editor = userAt(node, { name: "gitops", role: "editor", namespaces: ["shop"] });

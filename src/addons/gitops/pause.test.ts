@@ -9,7 +9,6 @@ import type { Checkout } from "./checkout.ts";
 import { readPause } from "./pause.ts";
 import { round } from "./round.ts";
 import { run } from "./run.ts";
-import { speedUpUptime } from "../../client/waiting/testing/fast-uptime.ts";
 
 const self = { namespace: "shop", name: "gitops" };
 const web = "{ name: web, image: web }";
@@ -17,7 +16,6 @@ let node: MemoryNode;
 let client: MusterClient;
 let head: Checkout;
 
-speedUpUptime();
 beforeEach(async () => {
   node = await createMemoryNode();
   client = new MusterClient(node.socketPath);

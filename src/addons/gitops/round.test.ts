@@ -15,7 +15,6 @@ import { refusePlainToken } from "./gitops.ts";
 import { problemsOf } from "./problems.ts";
 import { round } from "./round.ts";
 import { readStatus, type Status } from "./status.ts";
-import { speedUpUptime } from "../../client/waiting/testing/fast-uptime.ts";
 
 const self = { namespace: "shop", name: "gitops" };
 const { signal } = new AbortController();
@@ -24,7 +23,6 @@ let client: MusterClient;
 let head: Checkout;
 let output: string[];
 
-speedUpUptime();
 beforeEach(async () => {
   node = await createMemoryNode();
   client = new MusterClient(node.socketPath);

@@ -25,7 +25,7 @@ import type { Write } from "../../applying/changes.ts";
 import { isHolderName, withVolumeNames, formatName } from "../../format/volume-names.ts";
 import { isCausedByCommit, lineLengthMax, linesMax, linesOf, shortened } from "./errors.ts";
 import { releaseAuthor, releaseId, watchRelease } from "./atomic.ts";
-import { runningNames } from "./settling.ts";
+import { versionWorks } from "../../client/waiting/working.ts";
 
 const putBackMax = 10;
 
@@ -116,7 +116,9 @@ async function applyCommit(
     // A rename looks like one removed and one new deployment. The old deployment is pruned only after a later
     // round sees the new one running. If the old deployment prevents the new one from starting, `apply`
     // deletes the old one immediately.
-    const up = runningNames(running, views);
+    const up = views
+      .filter((view) => view.freshness.source === "steward" && versionWorks(view))
+      .map(({ name }) => name);
     const starting = wanted
       .filter(({ name, has }) => has !== "same" || !up.includes(name))
       .map(({ name }) => name);

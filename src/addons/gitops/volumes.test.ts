@@ -7,14 +7,12 @@ import { mountedAt } from "../../../test/mounted-files.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { round } from "./round.ts";
 import type { Status } from "./status.ts";
-import { speedUpUptime } from "../../client/waiting/testing/fast-uptime.ts";
 
 const self = { namespace: "shop", name: "gitops" };
 let node: MemoryNode;
 let editor: User;
 let output: string[];
 
-speedUpUptime();
 beforeEach(async () => {
   node = await createMemoryNode({ nodes: 3 });
   editor = userAt(node, { name: "gitops", role: "editor", namespaces: ["shop"] });

@@ -265,9 +265,10 @@ function deploymentFinding(rated: RatedDeployment): Finding {
   };
 }
 
-/** The diagnosis hides the failure of a job or a migration during its retry, which may fail too. */
+/** The diagnosis hides a failure during a retry, which may fail too: of a job, a migration, or a version on trial. */
 function isRetrying({ view, health }: RatedDeployment): boolean {
-  if (view?.job === undefined) return health.serving === "idle" && (view?.running ?? 0) > 0;
+  if (view?.job === undefined)
+    return (health.serving === "idle" || view?.rollout?.status === "under-way") && (view?.running ?? 0) > 0;
   const { working, last } = view.job;
   return working !== undefined && last !== undefined && hasFailed(last);
 }

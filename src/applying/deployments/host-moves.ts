@@ -21,7 +21,8 @@ import { writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { isPublished } from "../../client/queries/diagnosis-context.ts";
 import type { DeploymentWrite } from "../changes.ts";
 import { findAllowance } from "../../client/waiting/allowance.ts";
-import { Settling } from "../../client/waiting/settling.ts";
+import { PollHistory } from "../../client/waiting/poll-history.ts";
+import { isWorking } from "../../client/waiting/working.ts";
 
 const pollMs = 250;
 /**
@@ -244,18 +245,18 @@ export async function untilServing(
       next: `check the deployment with muster inspect ${name}; apply again once ${name} is running`,
     });
   const needsReplica = successor.replicas > 0 && wanted.some(({ site }) => site.kind !== "redirect");
-  const settling = new Settling(performance.now());
+  const polls = new PollHistory();
   for (let stuckPolls = 0; stuckPolls < stuckPollsMax; await sleep(pollMs)) {
     const view = await client.inspect(successor).catch((error: unknown) => {
       if (!(error instanceof ProblemError)) throw error;
       if (error.problem.code === "not-found") throw staying("was deleted");
     });
     if (view !== undefined) {
-      settling.observe(view);
+      polls.observe(view);
       const claimed = new Set(claimsOfSpec(view.spec).map(keyOf));
-      const serves = !needsReplica || settling.running(view).some(({ ready }) => ready);
+      const serves = !needsReplica || view.replicas.some((one) => one.ready && isWorking(one));
       if (wanted.every((claim) => claimed.has(keyOf(claim))) && serves) return;
-      if (await findAllowance(client, view, settling)) deadlineMs = performance.now() + readyWithinMsDefault;
+      if (await findAllowance(client, view, polls)) deadlineMs = performance.now() + readyWithinMsDefault;
     }
     if (performance.now() > deadlineMs) throw staying("was not ready in time");
     if (view === undefined) continue;

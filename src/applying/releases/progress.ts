@@ -19,11 +19,10 @@ import type { StoredRelease } from "./stored.ts";
 import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
 import { formatName } from "../../format/volume-names.ts";
 import { findAllowance, type Allowance } from "../../client/waiting/allowance.ts";
-import { Settling } from "../../client/waiting/settling.ts";
+import { PollHistory } from "../../client/waiting/poll-history.ts";
 import { crashLoopRestarts } from "../../model/deployment/crash-loop.ts";
+import { formatTrial, runsCurrentVersion, versionWorks } from "../../client/waiting/working.ts";
 
-/** The leader's rule for updates. No leader watches a deployment's first version, so this file does. */
-const watchMsMin = 10_000;
 /** A problem may be derived from stale state, so it must last this long to end a wait. */
 const confirmMs = 1_000;
 
@@ -67,21 +66,22 @@ export async function activeView(client: MusterClient, key: Key): Promise<Deploy
   return view?.status === "active" ? view : undefined;
 }
 
-/** Without `settling`, a single poll decides, and the release's age stands in for the uptime of its replicas. */
+/** With `polls`, a rollout in progress also has its allowance. */
 export async function readProgress(
   client: MusterClient,
   versions: readonly ExpectedVersion[],
   ageMs = 0,
-  settling?: Settling,
+  polls?: PollHistory,
 ): Promise<Progress> {
   const all = await Promise.all(
     versions.map((one) =>
       activeView(client, one).then(
         async (view): Promise<Progress> => {
-          const progress = progressOf(one, view, ageMs, settling);
-          return view === undefined || settling === undefined || progress.outcome !== "in-progress"
+          if (view !== undefined) polls?.observe(view);
+          const progress = progressOf(one, view, ageMs);
+          return view === undefined || polls === undefined || progress.outcome !== "in-progress"
             ? progress
-            : { ...progress, allowance: await findAllowance(client, view, settling) };
+            : { ...progress, allowance: await findAllowance(client, view, polls) };
         },
         (error: unknown): Progress => {
           if (ageMs < outageAgeMs || !hasCode(error, "no-steward", "no-quorum")) throw error;
@@ -102,12 +102,12 @@ export async function readProgress(
   );
 }
 
-/** Resolves once all versions have run for their watch time. Rejects as soon as one of them fails. */
+/** Resolves once all versions have passed their trial. Rejects as soon as one of them fails. */
 export async function waitForVersions(
   client: MusterClient,
   versions: readonly ExpectedVersion[],
   options: WaitOptions,
-  settling = new Settling(),
+  polls = new PollHistory(),
 ): Promise<void> {
   let failingSinceMs: number | undefined;
   const subject = { name: "the release", lacks: "is not complete", next: "muster ps shows each deployment" };
@@ -118,7 +118,7 @@ export async function waitForVersions(
       state = "",
       allowance,
       onlyOldRemain,
-    } = await readProgress(client, versions, 0, settling);
+    } = await readProgress(client, versions, 0, polls);
     failingSinceMs = failure && (failingSinceMs ?? performance.now());
     if (outcome === "failed" || performance.now() - (failingSinceMs ?? Infinity) >= confirmMs) throw failure;
     return {
@@ -130,12 +130,7 @@ export async function waitForVersions(
   });
 }
 
-function progressOf(
-  expected: ExpectedVersion,
-  view: DeploymentView | undefined,
-  ageMs: number,
-  polls: Settling | undefined,
-): Progress {
+function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined, ageMs: number): Progress {
   const message = `${deploymentName(expected)} was changed or deleted by another request`;
   const replaced: Progress = {
     outcome: "replaced",
@@ -145,8 +140,6 @@ function progressOf(
   if (view === undefined) return expected.expires === true || isFinal ? { outcome: "succeeded" } : replaced;
   const { name, spec, rollout, job, replicas } = view;
   const { templateHash = rollout?.failure?.templateHash ?? view.templateHash } = expected;
-  const settling = polls ?? new Settling(0);
-  settling.observe(view, polls === undefined ? 0 : performance.now());
   const problems = problemsOf(view, { nowMs: Date.now() }).filter(
     (one) => one.kind !== "version-failed" || one.templateHash === templateHash,
   );
@@ -173,7 +166,6 @@ function progressOf(
       : one.kind === "failed" && one.needs === "person",
   );
   if (crash !== undefined && !isSettled && ageMs < crashAgeMs) return failed(waitFailure(view, crash));
-  // The rollout of a first version counts as done from the start.
   const isOver = isFinal && (!isFirst || view.running > 0);
   if ((isOver || ageMs >= outageAgeMs) && job === undefined && (rollout?.status ?? "done") === "done")
     return { outcome: "succeeded" };
@@ -186,12 +178,9 @@ function progressOf(
     };
   const live = replicas.filter(({ phase }) => !["completed", "broken", "stopped"].includes(phase));
   const isMixed = !isScheduledJob(spec) && live.length > view.desired;
-  if (!settling.runsCurrentVersion(view)) return waiting;
-  const watchMs = Math.max(watchMsMin, spec.update?.watchMs ?? 0);
-  const hasRunLong = polls === undefined ? ageMs >= watchMs : polls.runsCurrentVersion(view, watchMs);
-  const isWatched = rollout?.status === "under-way" || (!isSettled && !hasRunLong);
-  if (isWatched && live.length > 0 && job === undefined && expected.skipsWatch !== true)
-    return { ...waiting, state: `${formatName(name)}: watching the new replicas` };
+  if (!runsCurrentVersion(view)) return waiting;
+  if (expected.skipsWatch !== true && !versionWorks(view))
+    return { ...waiting, state: `${formatName(name)}: ${formatTrial(view) ?? "watching the new replicas"}` };
   return isMixed ? { ...waiting, onlyOldRemain: hasOnlyOldSurplus(view) } : { outcome: "succeeded" };
 }
 

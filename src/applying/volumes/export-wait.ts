@@ -6,7 +6,7 @@ import { WriteProgress } from "../../client/waiting/write-progress.ts";
 import { ignoreNotFound } from "../../model/problems/problem.ts";
 import type { Key } from "../declared.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { Settling } from "../../client/waiting/settling.ts";
+import { PollHistory } from "../../client/waiting/poll-history.ts";
 
 /** The holder deletes itself after the export. Rejects if the export fails and is rolled back. */
 export async function waitUntilExported(
@@ -15,7 +15,7 @@ export async function waitUntilExported(
   write: WriteResponse,
   options: WaitOptions,
 ): Promise<void> {
-  const progress = new WriteProgress(write, new Settling());
+  const progress = new WriteProgress(write, new PollHistory());
   const subject = {
     name: deploymentName(key),
     lacks: "is still not a plain volume",

@@ -33,6 +33,7 @@ import { ok } from "../../model/outcome.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { warnOfSecondUndo } from "./releases/second-undo.ts";
 import { Option } from "@commander-js/extra-typings";
+import { formatTrial } from "../../client/waiting/working.ts";
 
 const nameArgument = ["<name>", "NAME or NAMESPACE/NAME"] as const;
 const targetArgument = [
@@ -232,36 +233,23 @@ function formatStatus(view: DeploymentView, { version, status, declaredMs }: Rol
       "status",
       `${statusLabels[status] ?? status}, ${run} of ${view.desired} ${view.desired === 1 ? "replica" : "replicas"} up to date and ready`,
     ],
-    ...(status === "done" ? [] : monitoringLines(view, upToDate, nowMs)).map(
+    ...(status === "done" ? [] : monitoringLines(view, upToDate)).map(
       (text) => ["monitoring", text] as const,
     ),
     ...problemFacts(view, problems),
   ]);
 }
 
-/** Default for `update.watch`: how long a new replica must run before it counts as healthy. */
-const watchMsDefault = 10_000;
 const namedMax = 10;
 
-/**
- * Returns a line for each new replica that is not ready, and a line that counts the ready replicas that have
- * not yet run for the `update.watch` duration.
- */
-function monitoringLines(
-  view: DeploymentView,
-  upToDate: readonly ReplicaView[],
-  nowMs: number,
-): readonly string[] {
+/** Returns a line for each new replica that is not ready, and a line for the replicas that are on trial. */
+function monitoringLines(view: DeploymentView, upToDate: readonly ReplicaView[]): readonly string[] {
   const waiting = upToDate.filter(({ ready, phase }) => !ready && phase !== "completed");
-  const watchMs = view.spec.update?.watchMs ?? watchMsDefault;
-  const stillMonitored = upToDate.filter(({ ready, sinceMs }) => ready && nowMs - sinceMs < watchMs);
   const more = waiting.length - namedMax;
-  const replicas =
-    stillMonitored.length === 1 ? "1 replica has run" : `${stillMonitored.length} replicas have run`;
   return [
     ...waiting.slice(0, namedMax).map((replica) => formatWaitingReplica(view, replica)),
     ...(more > 0 ? [`${more} more that are not ready`] : []),
-    ...(stillMonitored.length > 0 ? [`${replicas} for less than ${formatAge(watchMs)}`] : []),
+    ...[formatTrial(view) ?? []].flat(),
   ];
 }
 

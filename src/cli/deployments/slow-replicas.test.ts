@@ -3,12 +3,10 @@ import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import { speedUpUptime } from "../../client/waiting/testing/fast-uptime.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { runAgainst, type CliResult } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;
-speedUpUptime();
 beforeEach(async () => {
   node = await createMemoryNode({ nodes: 2 });
 });

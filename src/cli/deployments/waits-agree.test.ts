@@ -1,17 +1,16 @@
 /** Shows each wait the same states of a deployment, and compares their verdicts. */
 import { expect, spyOn, test } from "bun:test";
-import { readProgress, waitForVersions } from "../../applying/releases/progress.ts";
-import { runningNames } from "../../addons/gitops/settling.ts";
+import { waitForVersions } from "../../applying/releases/progress.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { waitForUsers } from "../../client/waiting/restored-users.ts";
-import { Settling } from "../../client/waiting/settling.ts";
+import { versionWorks } from "../../client/waiting/working.ts";
 import { moveData } from "../../client/waiting/volume-move.ts";
 import { waitUntilReady, waitUntilRestarted } from "../../client/waiting/wait.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { singleContainer } from "../../model/deployment/template.ts";
 import type { MoveView } from "../../model/storage/volume-move.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
-import { baselineOf, problemsOf, withSettledReplicas } from "../machine/nodes/upgrade/health.ts";
+import { baselineOf, problemsOf, withWorkingReplicas } from "../machine/nodes/upgrade/health.ts";
 import { database, fleetViews } from "../testing/fleet-views.ts";
 import { causeText } from "../../model/causes/cause.ts";
 import { readyWithinMsDefault } from "../../model/deployment/update-policy.ts";
@@ -69,14 +68,12 @@ const waits: Record<string, (shown: Shown) => Promise<boolean> | boolean> = {
     spyOn(client, "deployments").mockResolvedValueOnce([healthy]);
     return succeeds(moveData(client, key, { ...options, async onView() {}, onState() {} }));
   },
-  GitOps: ({ client, next }) => eventually(() => runningNames({ client }, [next()]).length > 0),
-  upgrade: ({ next }) => {
-    const settling = new Settling();
-    return eventually(() => {
-      const fleet = withSettledReplicas(fleetViews(next()), settling, performance.now());
-      return problemsOf(fleet, baselineOf([fleetViews(healthy)])).length === 0;
-    });
-  },
+  GitOps: ({ next }) => eventually(() => versionWorks(next())),
+  upgrade: ({ next }) =>
+    eventually(
+      () =>
+        problemsOf(withWorkingReplicas(fleetViews(next())), baselineOf([fleetViews(healthy)])).length === 0,
+    ),
 };
 
 test.each<[string, boolean, (poll: number) => Partial<ReplicaView>]>([
@@ -89,7 +86,12 @@ test.each<[string, boolean, (poll: number) => Partial<ReplicaView>]>([
   ["has failed", false, () => exited(1)],
   ["is not ready", false, () => ({ ready: false })],
   ["is stopping", false, () => ({ phase: "releasing", ready: false })],
-  ["is ready at each poll, but restarts in between", false, (poll) => ({ restarts: poll })],
+  ["passes its trial", true, (poll) => ({ trialLeftMs: poll < 2 ? 1_000 : 0 })],
+  [
+    "is ready at each poll, but restarts its trial",
+    false,
+    (poll) => ({ restarts: poll, trialLeftMs: 3_000 }),
+  ],
 ])("all waits agree on a replica that %s", async (_state, runs, state) => {
   for (const [name, wait] of Object.entries(waits)) {
     using shown = showing(state);
@@ -97,16 +99,15 @@ test.each<[string, boolean, (poll: number) => Partial<ReplicaView>]>([
   }
 });
 
-test.each([-3_600_000, -15_000, 0, 15_000, 3_600_000])(
-  "a first version is watched for 10 s although its node's clock is off by %d ms",
-  async (skewMs) => {
-    using shown = showing(() => ({ sinceMs: Date.now() + skewMs }));
-    await waitForVersions(shown.client, [key], options);
-    expect(shown.polls()).toBe(1 + Math.ceil(10_000 / pollMs));
-    const outcomeAt = async (ageMs: number) => (await readProgress(shown.client, [key], ageMs)).outcome;
-    expect([await outcomeAt(100), await outcomeAt(11_000)]).toEqual(["in-progress", "succeeded"]);
-  },
-);
+test.each<[string, Partial<DeploymentView>]>([
+  [
+    "a leader of the previous release ends the rollout",
+    { rollout: { version: 2, declaredMs: 0, status: "under-way", former: [] } },
+  ],
+  ["a leader responds", { freshness: { ...healthy.freshness, source: "member" } }],
+])("a ready version does not count as working until %s", (_until, change) => {
+  expect([versionWorks(healthy), versionWorks({ ...healthy, ...change })]).toEqual([true, false]);
+});
 
 test("a default timeout outlasts the start period of an image, and then readyWithin", async () => {
   const [periodPolls, readyPolls] = [3, readyWithinMsDefault / pollMs];

@@ -8,8 +8,9 @@ import { awaitsUpdate, isBeingRemoved } from "../../model/problems/diagnosis.ts"
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
-import type { Settling } from "./settling.ts";
+import type { PollHistory } from "./poll-history.ts";
 import { readyWithinMsDefault } from "../../model/deployment/update-policy.ts";
+import { isOnTrial } from "./working.ts";
 
 /** A step that does not count against a default timeout. */
 export interface Allowance {
@@ -18,24 +19,25 @@ export interface Allowance {
   readonly text?: string;
 }
 
-/** Returns the deployment's present step, unless it has exceeded its limit. `settling` must have observed `view`. */
-export function allowanceOf(view: DeploymentView, settling: Settling): Allowance | undefined {
+/** Returns the deployment's present step, unless it has exceeded its limit. `polls` must have observed `view`. */
+export function allowanceOf(view: DeploymentView, polls: PollHistory): Allowance | undefined {
   const [stop] = stoppingReplicas(view).flatMap(
-    (one) => stopAllowance(view, one, settling.elapsedMs(one, "stoppingMs")) ?? [],
+    (one) => stopAllowance(view, one, polls.elapsedMs(one, "stoppingMs")) ?? [],
   );
   if (stop !== undefined) return stop;
   const isWorking = view.job?.working?.begunMs !== undefined && view.freshness.source === "steward";
   if (isWorking && !isScheduledJob(view.spec)) return { step: "job" };
+  const isWatched = (one: ReplicaView): boolean => isOnTrial(one) && polls.restartsOf(one) === 0;
+  if (view.spec.update?.watchMs !== undefined && view.replicas.some(isWatched)) return { step: "start" };
   const unready = view.replicas.filter(
-    (one) =>
-      one.phase === "running" && !one.ready && !awaitsUpdate(view, one) && !settling.isCrashLooping(one),
+    (one) => one.phase === "running" && !one.ready && !awaitsUpdate(view, one) && !polls.isCrashLooping(one),
   );
   // As on the leader, `readyWithin` begins when the start period of the image ends.
   const readyWithinMs = view.spec.update?.readyWithinMs ?? readyWithinMsDefault;
-  if (unready.some((one) => settling.elapsedMs(one, "inStartPeriodMs") < readyWithinMs))
+  if (unready.some((one) => polls.elapsedMs(one, "inStartPeriodMs") < readyWithinMs))
     return { step: "start" };
   const limitMs = startLimitMs(view);
-  const starting = unready.find((one) => settling.elapsedMs(one, "startedMs") < limitMs);
+  const starting = unready.find((one) => polls.elapsedMs(one, "startedMs") < limitMs);
   if (starting === undefined) return undefined;
   const text = `${formatReplicaOn(view.name, starting)} may take ${formatAge(limitMs)} to become ready`;
   return { step: "start", text };
@@ -45,9 +47,9 @@ export function allowanceOf(view: DeploymentView, settling: Settling): Allowance
 export async function findAllowance(
   client: Pick<MusterClient, "inspect">,
   view: DeploymentView,
-  settling: Settling,
+  polls: PollHistory,
 ): Promise<Allowance | undefined> {
-  const own = allowanceOf(view, settling);
+  const own = allowanceOf(view, polls);
   if (own !== undefined) return own;
   const names = new Set(awaitedBy(view));
   // Iterating over a Set also visits the entries added during the loop.
@@ -55,8 +57,8 @@ export async function findAllowance(
     const [namespace = "", name = ""] = awaited.split("/");
     const other = await client.inspect({ namespace, name }).catch(ignoreRefusal);
     if (other === undefined) continue;
-    settling.observe(other);
-    const step = allowanceOf(other, settling)?.step;
+    polls.observe(other);
+    const step = allowanceOf(other, polls)?.step;
     if (step !== undefined) return { step };
     for (const next of awaitedBy(other)) if (next !== deploymentName(view)) names.add(next);
   }
@@ -64,9 +66,9 @@ export async function findAllowance(
 }
 
 /** Returns the first allowance among several deployments. Its text names the deployment. */
-export function firstAllowance(views: readonly DeploymentView[], settling: Settling): Allowance | undefined {
+export function firstAllowance(views: readonly DeploymentView[], polls: PollHistory): Allowance | undefined {
   for (const view of views) {
-    const found = allowanceOf(view, settling);
+    const found = allowanceOf(view, polls);
     if (found !== undefined)
       return { ...found, ...(found.text && { text: `${formatSubject(view)}: ${found.text}` }) };
   }

@@ -14,7 +14,8 @@ import { volumeOf } from "../../model/storage/held-volumes.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { firstAllowance } from "./allowance.ts";
-import { Settling } from "./settling.ts";
+import { PollHistory } from "./poll-history.ts";
+import { isWorking } from "./working.ts";
 
 export interface Moved extends MoveView {
   /**
@@ -189,16 +190,16 @@ async function untilReady(
     lacks: "does not run there yet",
     next: `muster ps -n ${move.namespace} says why`,
   };
-  const settling = new Settling();
+  const polls = new PollHistory();
   return poll(aim, { ...watch, onState: undefined }, async () => {
     const views = allKnown(
       await movedDeployments(client, move),
       "Muster cannot determine whether it is running",
     );
-    for (const view of views) settling.observe(view);
+    for (const view of views) polls.observe(view);
     const runningThere = (view: DeploymentView): readonly ReplicaView[] =>
-      settling
-        .running(view)
+      view.replicas
+        .filter(isWorking)
         .filter(
           ({ node, replica }) =>
             node === move.to && awaited.some((one) => one.name === view.name && one.replica === replica),
@@ -207,12 +208,15 @@ async function untilReady(
       (view) =>
         runningThere(view).length < awaited.filter(({ name }) => name === view.name).length &&
         // The deployment may have been scaled down in the meantime.
-        settling.running(view).filter(({ node }) => node !== move.from).length < view.desired,
+        view.replicas.filter(isWorking).filter(({ node }) => node !== move.from).length < view.desired,
     );
-    const uptimes = views.flatMap(runningThere).map((one) => settling.uptimeMs(one));
+    const uptimes = views
+      .flatMap(runningThere)
+      .map((one) => polls.elapsedMs(one, "readyMs"))
+      .filter(Number.isFinite);
     const readyAt = performance.now() - (uptimes.length === 0 ? 0 : Math.min(...uptimes));
     const state = `${missing.map(({ name }) => name).join(", ")} starting on ${move.toName}`;
-    const allowance = firstAllowance(missing, settling);
+    const allowance = firstAllowance(missing, polls);
     watch.onState(allowance?.text ?? state);
     return { done: missing.length === 0 ? readyAt : undefined, state, allowance, againMs: 50 };
   });

@@ -12,7 +12,8 @@ import { formatAge } from "../../format/duration.ts";
 import { formatSymptom } from "../../format/deployment-status.ts";
 import { formatReplica } from "../../format/volume-names.ts";
 import { allowanceOf, findAllowance, stopAllowance, type Allowance } from "./allowance.ts";
-import { Settling } from "./settling.ts";
+import { PollHistory } from "./poll-history.ts";
+import { formatTrial, isWorking } from "./working.ts";
 
 export interface WaitOptions {
   readonly timeoutMs: number;
@@ -95,8 +96,8 @@ export function readinessWaiter(
   key: DeploymentKey,
   write: WriteResponse,
 ): (options: WaitOptions) => Promise<DeploymentView> {
-  const settling = new Settling(performance.now());
-  const fulfilment = new WriteProgress(write, settling);
+  const polls = new PollHistory();
+  const fulfilment = new WriteProgress(write, polls);
   return (options) =>
     poll(arrival(key), options, async () => {
       const view = await client.inspect(key);
@@ -105,7 +106,7 @@ export function readinessWaiter(
         ...seen,
         done: isDone ? view : undefined,
         doneAtTimeout: onlyOldRemain === true ? view : undefined,
-        allowance: isDone ? undefined : await findAllowance(client, view, settling),
+        allowance: isDone ? undefined : await findAllowance(client, view, polls),
       };
     });
 }
@@ -118,27 +119,28 @@ export function waitUntilRestarted(
   options: WaitOptions,
 ): Promise<true> {
   const beganMs = performance.now();
-  const settling = new Settling(beganMs);
+  const polls = new PollHistory();
   return poll(arrival(key), options, async () => {
     const view = await client.inspect(key);
-    settling.observe(view);
+    polls.observe(view);
     const one = view.replicas.find((each) => each.replica === replica);
     const problem = problemsOf(view, { nowMs: Date.now() }).find(
       (each) => "replica" in each && each.replica === replica,
     );
     const hasRestarted = one !== undefined && one.restarts > before;
     if (hasRestarted && problem?.needs === "person") throw waitFailure(view, problem);
+    const trial = formatTrial(view);
     const state =
       problem === undefined
-        ? `${formatReplica(view.name, replica)} is ${one?.phase ?? "gone"}`
+        ? `${formatReplica(view.name, replica)} is ${one?.phase ?? "gone"}${trial === undefined ? "" : `; ${trial}`}`
         : formatSymptom(problem, view.name);
-    const isDone = hasRestarted && settling.remainingMs(one) === 0;
+    const isDone = hasRestarted && isWorking(one) && view.freshness.source === "steward";
     // A replica is reported as running while its containers stop for a restart.
     const stop = hasRestarted ? undefined : one && stopAllowance(view, one, performance.now() - beganMs);
     return {
       done: isDone || undefined,
       state: stop === undefined ? state : "restarting",
-      allowance: stop ?? allowanceOf(view, settling),
+      allowance: stop ?? allowanceOf(view, polls),
     };
   });
 }
@@ -153,14 +155,14 @@ export async function waitUntilGone(
   write: WriteResponse,
   options: WaitOptions,
 ): Promise<void> {
-  const settling = new Settling();
+  const polls = new PollHistory();
   const check = async (): Promise<PollResult<true>> => {
     try {
       const view = await client.inspect(key);
       const isGone = view.epoch > write.epoch || (view.status === "deleted" && view.replicas.length === 0);
-      settling.observe(view);
+      polls.observe(view);
       const state = stillThere(view.replicas.length);
-      return { done: isGone || undefined, state, allowance: allowanceOf(view, settling) };
+      return { done: isGone || undefined, state, allowance: allowanceOf(view, polls) };
     } catch (error) {
       if (hasCode(error, "not-found")) return { done: true, state: "" };
       throw error;

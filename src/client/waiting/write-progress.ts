@@ -8,7 +8,7 @@ import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import { CommandFailure } from "../failures.ts";
 import { isJobFulfilled } from "./job-progress.ts";
-import type { Settling } from "./settling.ts";
+import type { PollHistory } from "./poll-history.ts";
 import {
   formatBriefProblems,
   formatWaitFailure,
@@ -19,6 +19,8 @@ import { counted } from "../../format/counting.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
 import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
 import { isHolderName } from "../../format/volume-names.ts";
+import { isReadyOrDone } from "../../model/cohort/promise.ts";
+import { formatTrial, isOnTrial, versionWorks } from "./working.ts";
 
 /**
  * How long a problem must persist before it fails the wait, if the problem is derived from the state of other
@@ -32,12 +34,12 @@ function mayBeStale({ kind }: DeploymentProblem): boolean {
 
 export class WriteProgress {
   readonly #write: WriteResponse;
-  readonly #settling: Settling;
+  readonly #polls: PollHistory;
   #stuckSinceMs: number | undefined;
 
-  constructor(write: WriteResponse, settling: Settling) {
+  constructor(write: WriteResponse, polls: PollHistory) {
     this.#write = write;
-    this.#settling = settling;
+    this.#polls = polls;
   }
 
   /**
@@ -50,7 +52,7 @@ export class WriteProgress {
     readonly againMs?: number;
     readonly onlyOldRemain?: boolean;
   } {
-    this.#settling.observe(view);
+    this.#polls.observe(view);
     // Ignore failures of earlier versions.
     const problems = problemsOf(view, { nowMs: Date.now() }).filter(
       (one) => one.kind !== "version-failed" || one.templateHash === this.#write.templateHash,
@@ -68,8 +70,8 @@ export class WriteProgress {
     this.#refuseStuck(view, problems, performance.now());
     if (job !== undefined) return { isDone: isJobFulfilled(view, job), state };
     const isMoving = problems.some(({ kind, needs }) => kind === "misplaced" && needs === "time");
-    const runs = !isMoving && this.#settling.runsCurrentVersion(view);
-    const rests = view.replicas.map((one) => this.#settling.remainingMs(one)).filter((ms) => ms > 0);
+    const runs = !isMoving && versionWorks(view);
+    const rests = view.replicas.filter(isOnTrial).map(({ trialLeftMs = 0 }) => trialLeftMs);
     return {
       isDone: runs && heldBy(view).length === view.desired,
       onlyOldRemain: runs && hasOnlyOldSurplus(view),
@@ -89,17 +91,18 @@ export class WriteProgress {
   }
 
   #describe(view: DeploymentView, problems: readonly DeploymentProblem[]): string {
-    const waiting = view.replicas.filter((replica) => {
-      const restMs = awaitsUpdate(view, replica) ? Infinity : this.#settling.remainingMs(replica);
-      return restMs === Infinity || (restMs > 0 && this.#settling.restartsOf(replica) > 0);
-    });
+    const waiting = view.replicas.filter(
+      (one) =>
+        awaitsUpdate(view, one) || !isReadyOrDone(one) || (isOnTrial(one) && this.#polls.restartsOf(one) > 0),
+    );
     const isUpdate = view.replicas.some((one) => awaitsUpdate(view, one));
     const surplus = heldBy(view).length - view.desired;
-    const restarts = Math.max(0, ...waiting.map((replica) => this.#settling.restartsOf(replica)));
+    const restarts = Math.max(0, ...waiting.map((replica) => this.#polls.restartsOf(replica)));
     const reasons = [
       ...formatBriefProblems(view, problems.filter(addsDetail)).slice(0, 3),
       ...(surplus > 0 && !isUpdate ? [`${surplus} more still to stop`] : []),
       ...(restarts === 0 ? [] : [`restarted ${restarts === 1 ? "once" : `${restarts} times`}`]),
+      ...[formatTrial(view) ?? []].flat(),
     ];
     const running = view.replicas.length - waiting.length;
     const run = isUpdate ? "up to date" : "running";

@@ -24,6 +24,8 @@ import { allPortsOf } from "../../model/network/published-aliases.ts";
 import { documentAliasFields } from "../../model/storage/document-cohort.ts";
 import { withCommonPorts } from "./versions/renumbered-ports.ts";
 import { isOutdated } from "./versions/kept-versions.ts";
+import { mayFail } from "./versions/versions.ts";
+import { trialMsOf } from "../../model/deployment/trial.ts";
 
 /**
  * Returns the endpoint list. Replicas that are being released or deleted are omitted, so that clients stop
@@ -128,7 +130,9 @@ function standingOf(state: CohortState): ListedVersion["standing"] {
   if (progress === "failed" && !serving.some((one) => one.templateHash === templateHash && isRunning(one)))
     return progress;
   if (serving.some((one) => isOutdated(state, one))) return rollout?.isPaused === true ? "paused" : "idle";
-  return serving.some(isRunning) ? "ready" : progress;
+  // A dependent is not updated against a version that its trial may still roll back.
+  const isOnTrial = mayFail(rollout) && trialMsOf(spec) > 0;
+  return serving.some(isRunning) && !isOnTrial ? "ready" : progress;
 }
 
 function failureOf(state: CohortState, standing: ListedVersion["standing"]): ListedVersion["failure"] {

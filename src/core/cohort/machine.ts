@@ -9,7 +9,7 @@ import { helpsField } from "../../model/problems/advice.ts";
 import { defined, unreachable } from "../../model/assert.ts";
 import { byField } from "../../model/cohort/event.ts";
 import type { ImageCopies } from "../../model/images/image-copies.ts";
-import type { NodeId } from "../../model/ids.ts";
+import type { PromiseId, NodeId } from "../../model/ids.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import type { ProblemCode } from "../../model/problems/problem.ts";
 import { behindProblem, protocolOfChange } from "../../model/fleet/protocol.ts";
@@ -54,6 +54,8 @@ export interface LeaderFacts {
   /** Mean CPU load over the last minute, for a deployment with `scale` that has samples. */
   readonly loadPercent?: number | undefined;
   readonly imageCopies?: ImageCopies | undefined;
+  readonly isOnFirstTrial?: boolean;
+  readonly trialsLeftMs?: ReadonlyMap<PromiseId, number>;
 }
 
 /** Maximum number of user requests that may wait for their entries to commit. */
@@ -125,12 +127,20 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return this.#leader?.isSearching ?? false;
   }
 
+  /** Whether this node is the leader, and the deployment's first version has yet to show that it works. */
+  get isOnFirstTrial(): boolean {
+    return this.#state !== undefined && (this.#leader?.trials.isOnFirstTrial(this.#state) ?? false);
+  }
+
   leaderFacts(now: Instant): LeaderFacts {
     const leader = this.#leader;
     if (leader === undefined) return {};
+    const step = this.#stepOf(now, leader);
     return {
       loadPercent: leader.load.loadPercent,
-      imageCopies: leader.standby.status(this.#stepOf(now, leader)),
+      imageCopies: leader.standby.status(step),
+      isOnFirstTrial: this.isOnFirstTrial,
+      trialsLeftMs: leader.trials.remainingMs(step.state, now),
     };
   }
 

@@ -1,3 +1,5 @@
+import { trialMsDefault } from "../../model/deployment/trial.ts";
+
 /** Timeouts and delays of a cohort's state machine, in milliseconds. */
 export interface CohortOptions {
   /**
@@ -39,10 +41,10 @@ export interface CohortOptions {
    * constraints.
    */
   readonly unfitGraceMs: number;
-  /**
-   * Time that the first replica of a new template must run before the update continues, unless it has probes.
-   */
+  /** Time that a new version's replica without probes must run. */
   readonly trialMs: number;
+  /** Set by tests to shorten the trial for waits. Rolling updates and rollbacks still use `trialMs`. */
+  readonly testTrialMs?: number | undefined;
   /**
    * Minimum time that nodes must be unbalanced before a replica moves. Staggering extends the wait to at most
    * five times this value.
@@ -86,7 +88,7 @@ export const defaultCohortOptions: CohortOptions = {
   hintPauseMs: 1_000,
   unknownGraceMs: 30_000,
   unfitGraceMs: 3_000,
-  trialMs: 10_000,
+  trialMs: trialMsDefault,
   balanceMs: 30_000,
   secondaryGraceMs: 5 * 60_000,
   packetLossGraceMs: 15_000,

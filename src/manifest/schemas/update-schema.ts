@@ -47,7 +47,7 @@ const updateFields = closedObject({
       meaning:
         "Time for which each new replica must be running and ready before it counts as updated and the old replica stops.",
       example: "30s",
-      absent: "only the first replica is watched: until its probes pass, or for 10 s if it has none",
+      absent: "only the first replica is watched: until its probes pass, or for 5 s if it has none",
     }),
   ),
   readyWithin: v.optional(

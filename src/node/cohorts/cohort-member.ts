@@ -101,6 +101,7 @@ export interface CohortMemberPorts {
    */
   readonly confirm: (member: CohortMember) => Promise<boolean>;
   readonly policy: PlacementPolicy;
+  readonly testTrialMs?: number | undefined;
 }
 
 export class CohortMember {
@@ -180,7 +181,7 @@ export class CohortMember {
         hasSentFirstAwards: options.isBootstrapping && options.record.founder === options.self,
         wallOffsetMs: ports.clock.wallMs() - ports.clock.now(),
       },
-      defaultCohortOptions,
+      { ...defaultCohortOptions, testTrialMs: ports.testTrialMs },
       snapshot === undefined ? undefined : stateOf(snapshot),
     );
     this.#cohortLane = new MachineLane<CohortInput, CohortEffect>(ports, {
@@ -279,6 +280,10 @@ export class CohortMember {
   /** Undefined on a member that has yet to receive its first snapshot. */
   get state(): CohortState | undefined {
     return this.#cohort.state;
+  }
+
+  get isOnFirstTrial(): boolean {
+    return this.#cohort.isOnFirstTrial;
   }
 
   get leaderFacts(): LeaderFacts {

@@ -24,11 +24,21 @@ export function digestOf(value: object): string {
 export function statusUpdateOf(
   state: CohortState,
   fleet: FleetView,
-  { node, isLeader }: { readonly node: NodeId; readonly isLeader: boolean },
+  {
+    node,
+    isLeader,
+    isOnFirstTrial = false,
+  }: { readonly node: NodeId; readonly isLeader: boolean; readonly isOnFirstTrial?: boolean },
 ): StatusUpdate {
   const { group, index, historyCount } = state;
   const source = isLeader ? "steward" : "member";
-  const fullView = deploymentView(state, fleet, isLeader ? node : undefined, { source, node, index });
+  const fullView = deploymentView(
+    state,
+    fleet,
+    isLeader ? node : undefined,
+    { source, node, index },
+    { isOnFirstTrial },
+  );
   const { spec, epoch: _epoch, freshness: _freshness, ...view } = fullView;
   const { containers, labels } = spec.template;
   const is: WatchedDeployment = {

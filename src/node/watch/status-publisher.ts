@@ -178,10 +178,14 @@ export class StatusPublisher {
     const isDeleted = state.status === "deleted";
     const isLeader = member.isCurrentLeader && !isDeleted;
     if (!isLeader && !isDeleted && !(wasLeaderless && isLeaderless(member))) return undefined;
+    const { isOnFirstTrial } = member;
     const cache = this.#cache.get(state);
     const statusUpdate =
-      cache?.isSteward === isLeader ? cache : statusUpdateOf(state, view, { node: peers.self, isLeader });
-    this.#cache.set(state, statusUpdate);
+      cache?.isSteward === isLeader
+        ? cache
+        : statusUpdateOf(state, view, { node: peers.self, isLeader, isOnFirstTrial });
+    // The end of a first version's trial changes the status, but not the state.
+    if (!isOnFirstTrial) this.#cache.set(state, statusUpdate);
     return statusUpdate;
   }
 

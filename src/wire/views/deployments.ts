@@ -118,6 +118,12 @@ function replicaViewOf(is: ViewRules): Checked<ReplicaView> {
     phase: is.word([...instancePhases, "awarded", "broken", "releasing"]),
     ready: flag,
     sleep: optional(sleepStatusOf(is)),
+    trialLeftMs: optional(
+      described(
+        is.count,
+        "How much longer a ready replica must run to show that it works. Absent in a watch.",
+      ),
+    ),
     restarts: is.count,
     exitCode: optional(v.pipe(number, v.safeInteger())),
     message: optional(text),

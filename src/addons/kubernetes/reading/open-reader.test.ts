@@ -103,14 +103,27 @@ test("watches share one watch of the fleet, and follow replacements and new name
   expect(watch.mock.calls.filter(([, signal]) => !signal.aborted).length).toBeLessThan(2);
 });
 
+test("a Deployment without a probe is not complete while its version is on trial", async () => {
+  await using one = await harness(1, { hasFullTrial: true });
+  await one.watch("Deployment");
+  const status = async () => JSON.parse(await one.list("Deployment")).items[0].status;
+  const beganMs = one.node.world.clock.now();
+  await one.node.muster("apply -f -", deployment("web"));
+  await waitFor("the replica is available", async () => (await status()).availableReplicas === 1);
+  expect(one.node.world.clock.now() - beganMs).toBeGreaterThan(5_000);
+});
+
 test("a first replica is available only after minReadySeconds", async () => {
   await using one = await harness();
   await one.watch("Deployment");
   const status = async () => JSON.parse(await one.list("Deployment")).items[0].status;
   await one.node.muster("apply -f -", `${deployment("web")}\n  minReadySeconds: 500`);
   await waitFor("the replica is ready", async () => (await status()).readyReplicas === 1);
-  await waitFor("the reader has the agent's time", async () => (await status()).unavailableReplicas === 1);
-  expect(await status()).toMatchObject({ availableReplicas: 0, conditions: [{ status: "False" }, {}] });
+  await waitFor(
+    "the reader has the agent's time",
+    async () => (await status()).conditions[0].status === "False",
+  );
+  expect(await status()).toMatchObject({ availableReplicas: 0, unavailableReplicas: 1 });
   await one.node.muster("apply -f -", `${deployment("web")}\n  minReadySeconds: 1`);
   await waitFor("the replica is available", async () => (await status()).availableReplicas === 1);
 });

@@ -19,7 +19,7 @@ import { prepareGitopsNotes } from "../gitops-notes.ts";
 import { waitWithProgress } from "../wait-with-progress.ts";
 import type { WriteFlags } from "../writes.ts";
 import { ignoreRefusal } from "../../../model/problems/problem.ts";
-import type { Settling } from "../../../client/waiting/settling.ts";
+import type { PollHistory } from "../../../client/waiting/poll-history.ts";
 
 export async function showReleases(
   context: CliContext,
@@ -87,9 +87,9 @@ export async function waitForReleases(
   client: MusterClient,
   keys: readonly ReleaseKey[],
   wait: WaitOptions,
-  settling?: Settling,
+  polls?: PollHistory,
 ): Promise<void> {
-  await waitForVersions(client, await recordedVersions(client, keys), wait, settling);
+  await waitForVersions(client, await recordedVersions(client, keys), wait, polls);
   for (const key of keys)
     await updateRelease(client, key, ({ outcome }) =>
       outcome === "failed" ? {} : { outcome: "succeeded" },

@@ -19,7 +19,7 @@ import { failuresOf, formatUndo, undoCommand, waitForReleases } from "./applicat
 import { deletesItself } from "../../../model/jobs/job.ts";
 import { formatDuration } from "../../../format/duration.ts";
 import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
-import { Settling } from "../../../client/waiting/settling.ts";
+import { PollHistory } from "../../../client/waiting/poll-history.ts";
 
 /** The default is longer than that of `--wait`, because a timeout undoes the release. */
 const timeoutMsDefault = 600_000;
@@ -59,7 +59,7 @@ export async function applyAtomically(
   flags: WriteFlags,
 ): Promise<Applied> {
   const timeout = context.hasTimeoutFlag === true ? flags.timeout : timeoutMsDefault;
-  const settling = new Settling();
+  const polls = new PollHistory();
   const failures: unknown[] = [];
   const noteDeadlines = deadlineNote(context, flags, timeout);
   const succeeds = async (wait: (options: WaitOptions) => Promise<void>): Promise<boolean> => {
@@ -77,7 +77,7 @@ export async function applyAtomically(
         : [],
     );
     if (keys.length > 0) await noteDeadlines();
-    return succeeds((wait) => waitForVersions(client, versions, wait, settling));
+    return succeeds((wait) => waitForVersions(client, versions, wait, polls));
   };
   const applied = await apply(client, declared, { ...options, areRunning });
   // The undo needs the deployments that were not pruned, so no note may suggest their deletion.
@@ -89,7 +89,7 @@ export async function applyAtomically(
   const { releases, refusals, writes } = applied;
   failures.push(...refusals);
   if (failures.length === 0 && releases.length > 0) await noteDeadlines();
-  if (failures.length === 0 && (await succeeds((wait) => waitForReleases(client, releases, wait, settling))))
+  if (failures.length === 0 && (await succeeds((wait) => waitForReleases(client, releases, wait, polls))))
     return applied;
   if (releases.length === 0) throw new SeveralFailures(failures);
   // After Ctrl-C the undo still runs. A second Ctrl-C ends the process.

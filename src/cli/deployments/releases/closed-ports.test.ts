@@ -2,7 +2,6 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
-import { speedUpUptime } from "../../../client/waiting/testing/fast-uptime.ts";
 
 const apply = "apply -f - --application shop";
 const warning = "nothing is listening on port 80; treated as ready anyway";
@@ -11,7 +10,6 @@ const web = (version: number): string =>
 let node: MemoryNode;
 const output = async (words: string): Promise<string> => (await node.muster(words)).out;
 
-speedUpUptime();
 beforeEach(async () => {
   node = await createMemoryNode();
   await node.muster(`${apply} --atomic`, `${web(1)}\n---\n{name: old, image: web, replicas: 0}`);

@@ -14,11 +14,9 @@ import { refused } from "../../../model/outcome.ts";
 import { runAgainst } from "../../testing/cli-harness.ts";
 import { combined, updateHistory } from "../../../applying/releases/stored.ts";
 import { imagesOfPrunedDeployments } from "../../../node/documents/release-images.ts";
-import { speedUpUptime } from "../../../client/waiting/testing/fast-uptime.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
-speedUpUptime();
 beforeEach(async () => {
   node = await createMemoryNode();
   client = new MusterClient(node.socketPath);
@@ -332,10 +330,8 @@ test("an undo restores a reloaded config, autoscaling and a schedule, which crea
 
 test("a release whose replicas are ready has succeeded if the next one comes within its watch time", async () => {
   const watched = (version: number) => service("web", version).replace("10ms", "10m");
-  await run(`${apply} --wait`, watched(1));
-  const { replicas } = await view("web");
-  using _now = spyOn(Date, "now").mockReturnValue(replicas[0]?.sinceMs ?? 0);
-  await updateHistory(client, shop, (history) => history.map((one) => ({ ...one, atMs: Date.now() })));
+  await run(apply, watched(1));
+  await waitFor("the replica is ready", async () => (await view("web")).running > 0);
   expect(await outcomes()).toEqual(["in-progress"]);
   await run(apply, watched(2));
   expect((await outcomes())[0]).toBe("succeeded");

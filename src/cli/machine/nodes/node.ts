@@ -23,7 +23,7 @@ import { nodeCommand } from "./node-command.ts";
 import { describeResyncs } from "../../../client/waiting/resync-progress.ts";
 import { countedWithVolumes } from "../../../format/volume-names.ts";
 import { firstAllowance } from "../../../client/waiting/allowance.ts";
-import { Settling } from "../../../client/waiting/settling.ts";
+import { PollHistory } from "../../../client/waiting/poll-history.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 
 const drainTimeoutMs = 5 * 60_000;
@@ -162,7 +162,7 @@ async function waitUntilDrained(
     next: `add a machine or free up capacity, repair the replicas that are not ready or relax their disruption budget, and run the command again; muster node uncordon ${name} cancels the drain`,
   };
   const watch = new DrainWatch(performance.now());
-  const settling = new Settling();
+  const polls = new PollHistory();
   return poll(waitSubject, options, async () => {
     const [deployments, nodes] = await Promise.all([client.deployments(undefined), client.nodes({ node })]);
     const { promises } = await client.promises("fleet", { node });
@@ -191,8 +191,8 @@ async function waitUntilDrained(
         ({ job, replicas, homes = [] }) =>
           job === undefined && [...replicas, ...homes].some((one) => one.node === node),
       );
-    for (const view of moving) settling.observe(view);
-    const allowance = firstAllowance(moving, settling);
+    for (const view of moving) polls.observe(view);
+    const allowance = firstAllowance(moving, polls);
     return { done: held.going.length === 0 ? held : undefined, state, next, allowance };
   });
 }

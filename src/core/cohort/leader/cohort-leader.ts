@@ -51,6 +51,7 @@ import { StandbyController } from "../standby/standby-controller.ts";
 import { deleteExportedHolder } from "../shared-volumes/exported-holder.ts";
 import { hasMovableWriters } from "../../../model/storage/single-writer.ts";
 import { Disruptions } from "../scheduling/disruptions.ts";
+import { TrialStatus } from "../versions/trial-status.ts";
 
 type Input<Kind extends CohortInput["kind"]> = Extract<CohortInput, { readonly kind: Kind }>;
 
@@ -61,6 +62,7 @@ export class CohortLeader {
   readonly search = new FleetSearch();
   readonly standby = new StandbyController();
   readonly jobs: JobController;
+  readonly trials: TrialStatus;
   volumes: LeaderStep["volumes"] = new Map();
   readonly #options: CohortOptions;
   readonly #proposals: Proposals;
@@ -116,6 +118,7 @@ export class CohortLeader {
     const disruptions = new Disruptions();
     this.#copies = new CopiesController(ports.policy, this.#scheduler, disruptions);
     this.jobs = new JobController(ports.calendar, ports.runTimers);
+    this.trials = new TrialStatus(options.testTrialMs ?? options.trialMs);
     this.#controllers = [
       ...(ports.canHash ? [new ChainStarter(who.self)] : []),
       this.#unknown,
@@ -123,6 +126,7 @@ export class CohortLeader {
       this.#reports,
       { advance: (step) => this.#inquireReturned(step) },
       new HeldUpdateController(this.#dependencies),
+      this.trials,
       new ReplicaController(options, {
         scheduler: this.#scheduler,
         dependencies: this.#dependencies,
@@ -132,6 +136,7 @@ export class CohortLeader {
         balance: this.balance,
         preparation: this.#preparation,
         disruptions,
+        trials: this.trials,
       }),
       this.#copies,
       disruptions,

@@ -17,7 +17,7 @@ import type { CohortOptions } from "../options.ts";
 import { isWaiting, type DependencyTracker } from "../dependencies.ts";
 import type { Preparation } from "../scheduling/preparation.ts";
 import { reconcile } from "./reconcile.ts";
-import { observationsOf, type Observations } from "../versions/observations.ts";
+import type { TrialStatus } from "../versions/trial-status.ts";
 import { ReplacementController } from "../versions/replacement-controller.ts";
 import { awaitedOriginals, successorSlot } from "../versions/replacements.ts";
 import { isAvailable, isOccupying, type PromiseRecord, isServing } from "../state.ts";
@@ -44,6 +44,7 @@ interface Parts {
   readonly balance: Balance;
   readonly preparation: Preparation;
   readonly disruptions: Disruptions;
+  readonly trials: TrialStatus;
 }
 
 export class ReplicaController implements Controller {
@@ -54,7 +55,6 @@ export class ReplicaController implements Controller {
   readonly #starts = new OrderedStarts();
   readonly #rebooting = new RebootingNodes();
   readonly #writers = new SingleWriters();
-  #observations: Observations = new Map();
   /** The empty slots are being filled with the last working version. */
   #isRepairing = false;
   #deadline: Instant | undefined;
@@ -96,10 +96,10 @@ export class ReplicaController implements Controller {
       return;
     }
     const kept = reinstatement.advance(step);
-    this.#observations = observationsOf(step.state, this.#observations, step.now);
-    const trial = this.#trial.check(step.state, this.#observations, step.now);
+    const { observations } = this.#parts.trials;
+    const trial = this.#trial.check(step.state, observations, step.now);
     this.#deadline = earlier(this.#deadline, trial.dueAt);
-    this.#deadline = earlier(this.#deadline, watchVersion(step, this.#observations));
+    this.#deadline = earlier(this.#deadline, watchVersion(step, observations));
     const { spec, rollout } = step.state;
     const about = { replicas: spec.replicas, keepsData: usesData(spec.template) };
     const pace = {

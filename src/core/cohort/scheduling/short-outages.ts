@@ -12,7 +12,6 @@ import { isRunning, type PromiseRecord } from "../state.ts";
 import { isOutdated } from "../versions/kept-versions.ts";
 import { portWaitMsMax } from "../versions/port-wait.ts";
 import { stopsFirst } from "../versions/replacements.ts";
-import { isProbed } from "../versions/trial.ts";
 import { isTiedToData } from "../../../model/storage/replica-data.ts";
 
 /** A node is flapping after this many cancelled replacements of a replica, each soon after the one before. */
@@ -93,4 +92,8 @@ function mustStopFirst(
     fleet.alive.get(original.node)?.isLeaving === true &&
     (stopsFirst(state, original) || !canOverlap(template))
   );
+}
+
+function isProbed({ spec }: LeaderStep["state"]): boolean {
+  return spec.template.containers.some(({ probes }) => (probes.readiness ?? probes.startup) !== undefined);
 }

@@ -14,6 +14,7 @@ import { decodeState, encodeState } from "../state-codec.ts";
 import { Harness, running, specOf } from "../testing/harness.ts";
 import { goneMs } from "./held-update-controller.ts";
 import { sleepDefaults } from "../../../model/deployment/sleep.ts";
+import { trialMsDefault } from "../../../model/deployment/trial.ts";
 
 const after = { "shop/migrate": "ended" } as const;
 const second: AwaitedVersion = { templateHash: "m2", epoch: 1, index: 7 };
@@ -47,7 +48,7 @@ test("H30: only the awaited version releases the update, even after a leader cha
   hear(harness, 7, { standing: "started" });
   hear(harness, 8, { templateHash: "m1", heldHash: "m2" });
   expect(stateOf(harness).templateHash).toBe("web:1");
-  expect(harness.machine.deadline()).toBeUndefined();
+  expect(harness.pass(trialMsDefault).machine.deadline()).toBeUndefined();
   expect(decodeState(encodeState(stateOf(harness)))).toEqual(stateOf(harness));
   hear(harness.lead(), 9, {});
   expect(stateOf(harness)).toMatchObject({

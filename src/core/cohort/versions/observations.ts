@@ -1,7 +1,7 @@
 /**
  * Tracks how long each replica of the desired template has had its current health, on the leader's clock.
- * These observations decide when an update continues (trial.ts) and when a version settles or fails
- * (version-watch.ts). A new leader starts without observations.
+ * These observations decide when an update continues (trial.ts), when a version works (trial-status.ts), and
+ * when it settles or fails (version-watch.ts). A new leader starts without observations.
  */
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
@@ -22,14 +22,14 @@ export interface Observation {
   readonly healthyAtRestarts: number | undefined;
   /** The replica has restarted since it was last seen healthy or completed. */
   readonly hasRelapsed: boolean;
+  readonly hasEverRelapsed: boolean;
 }
 
 export type Observations = ReadonlyMap<PromiseId, Observation>;
 
-/** Returns the observations updated from `before`. Empty if no rollout is in progress. */
+/** Returns the observations updated from `before`. */
 export function observationsOf(state: CohortState, before: Observations, now: Instant): Observations {
   const observations = new Map<PromiseId, Observation>();
-  if (state.rollout?.isUnderWay !== true && !isMixed(state)) return observations;
   for (const promise of state.promises.values())
     if (promise.templateHash === state.templateHash)
       observations.set(promise.id, observationOf(promise, before.get(promise.id), now));
@@ -54,6 +54,7 @@ function observationOf(promise: PromiseRecord, before: Observation | undefined, 
     firstSeenAt: before?.firstSeenAt ?? now,
     healthyAtRestarts: standing === "well" || phase === "completed" ? restarts : before?.healthyAtRestarts,
     hasRelapsed,
+    hasEverRelapsed: hasRelapsed || before?.hasEverRelapsed === true,
   };
 }
 

@@ -2,7 +2,7 @@
  * The trial in which a new template must prove itself before an update continues. Without a trial, a version
  * that crashes shortly after starting would replace every replica.
  *
- * With a readiness or startup probe, becoming ready is the proof. Without a probe, the replica must run for
+ * If every container has a probe, becoming ready is the proof. Otherwise the replica must run for
  * `trialMs`. If a new replica restarts later in the update, the proof is revoked until all new replicas have
  * run for `trialMs`. If the spec sets `watch`, each new replica counts only after the `watch` time.
  */
@@ -11,6 +11,7 @@ import type { Instant } from "../../machine.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
 import { isMixed, type Observations } from "./observations.ts";
 import { isReturn } from "./versions.ts";
+import { trialMsOf } from "../../../model/deployment/trial.ts";
 
 export interface Verdict {
   /** The desired template may replace running replicas. */
@@ -55,7 +56,7 @@ export class Trial {
     if (this.#provenHash === state.templateHash) return { isOver: true, isProven: true, ...watch };
     const untried = { isOver: false, isProven: false, ...watch };
     if (runs.size === 0) return untried;
-    const trialMs = watchMs ?? (isProbed(state) && !this.#hasFailed ? 0 : this.#trialMs);
+    const trialMs = watchMs ?? trialMsOf(state.spec, this.#trialMs, this.#hasFailed);
     const dueAt = (this.#hasFailed ? Math.max(...runs.values()) : Math.min(...runs.values())) + trialMs;
     if (dueAt > now) return { ...untried, dueAt };
     this.#provenHash = state.templateHash;
@@ -87,10 +88,4 @@ function watchOf(
     isWatched: ({ id }) => (runs.get(id) ?? -Infinity) + watchMs <= now,
     ...(left.length === 0 ? {} : { dueAt: Math.min(...left) }),
   };
-}
-
-export function isProbed({ spec }: CohortState): boolean {
-  return spec.template.containers.some(
-    ({ probes }) => probes.readiness !== undefined || probes.startup !== undefined,
-  );
 }

@@ -31,8 +31,7 @@ export function watchVersion(step: LeaderStep, observations: Observations): Inst
   const { state, now, options } = step;
   if (state.rollout?.isUnderWay !== true || state.status !== "active") return undefined;
   const { templateHash, spec } = state;
-  const serving = [...state.promises.values()].filter((one) => isServing(one) && !step.isLost(one.node));
-  const fresh = serving.filter((promise) => promise.templateHash === templateHash);
+  const fresh = servingOf(step).filter((promise) => promise.templateHash === templateHash);
   const failure = mayFail(state.rollout) ? failureOf(step, fresh, observations) : {};
   if (failure.cause !== undefined) {
     const protectsData = spec.update?.onFailure === undefined && failureActionOf(state) === "wait";
@@ -48,14 +47,28 @@ export function watchVersion(step: LeaderStep, observations: Observations): Inst
       });
     return undefined;
   }
-  const hasAll = !serving.some((one) => isOutdated(state, one)) && (fresh.length > 0 || isStopped(spec));
-  const isFull = serving.filter(({ replica }) => isOwnSlot(state, replica)).length === spec.replicas;
-  if (!hasAll || !fresh.every(isAvailable) || (!isFull && state.unplaced.key === "")) return failure.dueAt;
+  if (rolledOutReplicas(step) === undefined) return failure.dueAt;
+  // Probes end the trial sooner, but a crash within `trialMs` is still rolled back.
   const watchMs = Math.max(options.trialMs, spec.update?.watchMs ?? 0);
   const settledAt = Math.max(now, ...fresh.map(({ id }) => (observations.get(id)?.since ?? now) + watchMs));
   if (settledAt > now) return earlier(failure.dueAt, settledAt);
   if (!step.isInFlight("settled")) step.propose({ kind: "settled", templateHash });
   return undefined;
+}
+
+function servingOf({ state, isLost }: LeaderStep): readonly PromiseRecord[] {
+  return [...state.promises.values()].filter((one) => isServing(one) && !isLost(one.node));
+}
+
+/** Returns the desired version's replicas once all that can be scheduled are available, and no outdated one serves. */
+export function rolledOutReplicas(step: LeaderStep): readonly PromiseRecord[] | undefined {
+  const { state } = step;
+  const serving = servingOf(step);
+  const fresh = serving.filter((promise) => promise.templateHash === state.templateHash);
+  const hasAll =
+    !serving.some((one) => isOutdated(state, one)) && (fresh.length > 0 || isStopped(state.spec));
+  const isFull = serving.filter(({ replica }) => isOwnSlot(state, replica)).length === state.spec.replicas;
+  return hasAll && fresh.every(isAvailable) && (isFull || state.unplaced.key !== "") ? fresh : undefined;
 }
 
 function failureOf(

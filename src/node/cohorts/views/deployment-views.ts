@@ -231,7 +231,7 @@ export function deploymentView(
   fleet: FleetView,
   leader: NodeId | undefined,
   freshness: Freshness,
-  { loadPercent, imageCopies }: LeaderFacts = {},
+  { loadPercent, imageCopies, isOnFirstTrial = false, trialsLeftMs }: LeaderFacts = {},
 ): DeploymentView {
   const promises = [...state.promises.values()];
   const { obstacles, helps } = state.unplaced;
@@ -253,7 +253,10 @@ export function deploymentView(
     voters: state.voters,
     tolerates: Math.max(0, voterMarginOf(state.voters, fleet, freshness).spare),
     epoch: state.epoch,
-    replicas: shownPromises(state).map((promise) => replicaView(state, promise, fleet)),
+    replicas: shownPromises(state).map((promise) => ({
+      ...replicaView(state, promise, fleet),
+      ...omitUndefined({ trialLeftMs: trialsLeftMs?.get(promise.id) }),
+    })),
     ...dataNodesField(state, fleet),
     ...(unnamedData.length > 0 && { unnamedData }),
     ...copiesField(state, freshness, {
@@ -264,7 +267,7 @@ export function deploymentView(
     unplaced: state.unplaced.reasons,
     ...(obstacles === undefined ? {} : { obstacles, why: unschedulableReasonsOf(state, obstacles, fleet) }),
     ...helpsField(helps),
-    rollout: { ...rolloutView(state), ...heldFailure(state) },
+    rollout: { ...rolloutView(state, isOnFirstTrial), ...heldFailure(state) },
     ...heldUpdateField(state),
     ...(isWaiting(state) ? { awaits: state.awaits } : {}),
     ...(state.job === undefined
@@ -336,10 +339,15 @@ function hasYetToStart({ spec, job, promises, history, historyCount }: CohortSta
   );
 }
 
-function rolloutView(state: CohortState): RolloutView {
+function rolloutView(state: CohortState, isOnFirstTrial: boolean): RolloutView {
   const { rollout, declaredMs, pins } = state;
   if (rollout === undefined)
-    return { version: 1, declaredMs, status: hasYetToStart(state) ? "under-way" : "done", former: [] };
+    return {
+      version: 1,
+      declaredMs,
+      status: isOnFirstTrial || hasYetToStart(state) ? "under-way" : "done",
+      former: [],
+    };
   const {
     isPaused,
     isUnderWay,

@@ -5,6 +5,7 @@ import { mapAt, valueAt } from "../../../../kubernetes/schema/json.ts";
 import type { ReplicaView } from "../../../../model/views.ts";
 import { condition, ownedBy, timestampOf, uidOf, type Cause } from "./metadata.ts";
 import { activeReplicas, findVersion, lastChangeMs, type Version, type Workload } from "./workload.ts";
+import { trialMsOf } from "../../../../model/deployment/trial.ts";
 
 const revisionAnnotation = "deployment.kubernetes.io/revision";
 
@@ -26,7 +27,7 @@ function countReady(replicas: readonly ReplicaView[]): number {
 }
 
 function progressOf(workload: Workload): Progress {
-  const { view, object, desired, blocked } = workload;
+  const { view, desired, blocked } = workload;
   const active = activeReplicas(view);
   const [replicas, ready, updated] = [active.length, countReady(active), updatedReplicas(workload).length];
   const { failure, status } = view.rollout ?? {};
@@ -35,9 +36,8 @@ function progressOf(workload: Workload): Progress {
     : undefined;
   const cause = failure?.templateHash === view.templateHash ? formatReason(failure.cause) : stuck;
   const hasFailed = cause !== undefined && desired > 0 && !blocked;
-  // The leader applies minReadySeconds, and ends the update when the last replica has run for that long.
-  const isMonitored =
-    status === "under-way" && updated === replicas && Boolean(valueAt(object, "spec", "minReadySeconds"));
+  // The leader ends the rollout when the last replica has passed its trial, which minReadySeconds sets.
+  const isMonitored = status === "under-way" && updated === replicas && trialMsOf(view.spec) > 0;
   const settled = ready - (workload.recentlyStarted ?? 0);
   const available = isMonitored ? Math.min(settled, Math.max(0, desired - 1)) : settled;
   return {

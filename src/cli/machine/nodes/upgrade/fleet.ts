@@ -7,9 +7,9 @@ import { formatAge } from "../../../../format/duration.ts";
 import { hasCode, ProblemError } from "../../../../model/problems/problem.ts";
 import { shortList } from "../../../../model/short-list.ts";
 import type { Reporter } from "../root-login.ts";
-import { baselineOf, problemsOf, withSettledReplicas, type Baseline } from "./health.ts";
+import { baselineOf, problemsOf, withWorkingReplicas, type Baseline } from "./health.ts";
 import { firstAllowance } from "../../../../client/waiting/allowance.ts";
-import { Settling } from "../../../../client/waiting/settling.ts";
+import { PollHistory } from "../../../../client/waiting/poll-history.ts";
 import type { WaitOptions } from "../../../../client/waiting/wait.ts";
 import { isKnown } from "../../../../model/deployment/listed-deployment.ts";
 
@@ -68,7 +68,7 @@ export class Fleet {
 
   async until({ stableSeconds, report, problemsOf, check }: Wait): Promise<FleetViews> {
     let deadline = performance.now() + this.#timeoutMs;
-    let settling: Settling | undefined;
+    const polls = new PollHistory();
     let last: FleetViews | undefined;
     let shown = "";
     for (let stable = 0; ; await this.#pause()) {
@@ -77,13 +77,12 @@ export class Fleet {
       try {
         const fleet = await this.#readOnce();
         const nowMs = performance.now();
-        settling ??= new Settling(nowMs);
-        const settled = withSettledReplicas(fleet, settling, nowMs);
-        problems = [...problemsOf(settled), ...restartsBetween(last ?? fleet, fleet)];
+        for (const view of fleet.deployments.filter(isKnown)) polls.observe(view, nowMs);
+        problems = [...problemsOf(withWorkingReplicas(fleet)), ...restartsBetween(last ?? fleet, fleet)];
         const lacking = fleet.deployments
           .filter(isKnown)
           .filter(({ job, running, desired }) => job === undefined && running < desired);
-        if (this.#isTimeoutDefault && firstAllowance(lacking, settling)) deadline = nowMs + this.#timeoutMs;
+        if (this.#isTimeoutDefault && firstAllowance(lacking, polls)) deadline = nowMs + this.#timeoutMs;
         last = fleet;
         if (problems.length === 0 && stable++ >= stableSeconds) return fleet;
       } catch (error) {

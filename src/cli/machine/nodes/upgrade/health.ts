@@ -7,7 +7,7 @@ import { workloadOf } from "../../../../model/deployment/workload.ts";
 import { storeName } from "../../../../model/storage/store.ts";
 import type { DeploymentView, NodeView } from "../../../../model/views.ts";
 import { isReadyOrDone } from "../../../../model/cohort/promise.ts";
-import type { Settling } from "../../../../client/waiting/settling.ts";
+import { isWorking } from "../../../../client/waiting/working.ts";
 
 /** A count that should reach `wanted`, such as a deployment's ready replicas. */
 interface Measure {
@@ -38,13 +38,11 @@ export function problemsOf(fleet: FleetViews, baseline?: Baseline): readonly str
     .map(({ problem }) => problem);
 }
 
-/** Records a poll, and returns the fleet without the replicas that are not settled. */
-export function withSettledReplicas(fleet: FleetViews, settling: Settling, nowMs: number): FleetViews {
-  const deployments = fleet.deployments.map((view) => {
-    if (!isKnown(view)) return view;
-    settling.observe(view, nowMs);
-    return { ...view, replicas: settling.running(view) };
-  });
+/** Returns the fleet without the replicas that are not ready, or are still on trial. */
+export function withWorkingReplicas(fleet: FleetViews): FleetViews {
+  const deployments = fleet.deployments.map((view) =>
+    isKnown(view) ? { ...view, replicas: view.replicas.filter(isWorking) } : view,
+  );
   return { ...fleet, deployments };
 }
 

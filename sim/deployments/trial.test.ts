@@ -1,0 +1,73 @@
+/** The leader's verdict on a new version, across changes of the leader. */
+import { afterEach, expect, test } from "bun:test";
+import { versionWorks } from "../../src/client/waiting/working.ts";
+import { defined } from "../../src/model/assert.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import { trialMsDefault } from "../../src/model/deployment/trial.ts";
+import type { DeploymentView } from "../../src/model/views.ts";
+import { keyOf, resultOf } from "../scheduling/harness.ts";
+import { agent, bootWorld, closeWorld, world } from "../storage/harness.ts";
+
+afterEach(closeWorld);
+
+const key = keyOf("web");
+const inspect = (): Promise<DeploymentView> => resultOf(agent().deployments.inspect(key));
+
+/** The image `job` crashes after 2 s. */
+async function start(image: "web" | "job"): Promise<void> {
+  await bootWorld({ seed: 1, nodes: 4 });
+  const template = singleContainer({ image, command: ["3"] }, { stopTimeoutMs: 1_000 });
+  await resultOf(
+    agent().deployments.declare({ ...key, replicas: 3, template }, { requestId: "1", createOnly: false }),
+  );
+  expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
+}
+
+async function powerOffLeader(): Promise<void> {
+  const { steward } = await inspect();
+  world.powerOff(
+    defined(
+      world.nodes.find(({ id }) => id === steward),
+      "the leader",
+    ),
+  );
+  await world.run(3_000);
+}
+
+/** Returns the time until the version works, or Infinity if it does not within a minute. */
+async function timeUntilWorking(): Promise<number> {
+  const beganAt = world.clock.now();
+  while (!versionWorks(await inspect())) {
+    if (world.clock.now() - beganAt > 60_000) return Infinity;
+    await world.run(100);
+  }
+  return world.clock.now() - beganAt;
+}
+
+test("a first version works once it has run for the trial", async () => {
+  await start("web");
+  expect(Math.abs((await timeUntilWorking()) - trialMsDefault)).toBeLessThan(500);
+  expect((await inspect()).rollout?.status).toBe("done");
+});
+
+test("a new leader repeats an unfinished trial", async () => {
+  await start("web");
+  await world.run(1_000);
+  await powerOffLeader();
+  expect((await inspect()).rollout?.status).toBe("under-way");
+  expect(await timeUntilWorking()).toBeLessThan(trialMsDefault);
+});
+
+test("a crashing version never works, with either leader", async () => {
+  await start("job");
+  expect(await timeUntilWorking()).toBe(Infinity);
+  await powerOffLeader();
+  expect(await timeUntilWorking()).toBe(Infinity);
+});
+
+test("a failover starts no trial of a version that works", async () => {
+  await start("web");
+  await world.run(15_000);
+  await powerOffLeader();
+  expect(await timeUntilWorking()).toBeLessThan(500);
+});

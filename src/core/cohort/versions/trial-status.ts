@@ -1,0 +1,87 @@
+/**
+ * The leader's verdict on whether the desired version works, which all waits read from the deployment's view.
+ * A version works once each of its scheduled replicas has passed its trial (model/deployment/trial.ts).
+ *
+ * The log records the end of an update (version-watch.ts), but not that of a first version. Each leader keeps
+ * that fact in memory, and a new leader derives it from the history.
+ */
+import { isFullyProbed, trialMsOf } from "../../../model/deployment/trial.ts";
+import { isStopped } from "../../../model/deployment/replica-count.ts";
+import type { PromiseId } from "../../../model/ids.ts";
+import type { Instant } from "../../machine.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
+import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
+import { observationsOf, type Observation, type Observations } from "./observations.ts";
+import { slotsThatRan } from "./past-runs.ts";
+import { rolledOutReplicas } from "./version-watch.ts";
+import { isReturn } from "./versions.ts";
+
+/** The 250 ms within which a node reports a container's exit, plus the time for that report to commit. */
+const exitReportMs = 350;
+
+export class TrialStatus {
+  readonly #trialMs: number;
+  #observations: Observations = new Map();
+  #isFirstProven: boolean | undefined;
+  #deadline: Instant | undefined;
+
+  constructor(trialMs: number) {
+    this.#trialMs = trialMs;
+  }
+
+  get observations(): Observations {
+    return this.#observations;
+  }
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  advance(step: LeaderStep): void {
+    const { state, now, wallMs } = step;
+    this.#deadline = undefined;
+    this.#observations = observationsOf(state, this.#observations, now);
+    this.#isFirstProven ??= slotsThatRan(state.history, wallMs).size > 0;
+    if (!this.isOnFirstTrial(state)) return;
+    const ends = rolledOutReplicas(step)?.map((one) => this.#endOf(state, one, this.#observations));
+    const endAt = Math.max(now, ...(ends ?? [Infinity]));
+    if (endAt <= now) this.#isFirstProven = true;
+    else if (endAt < Infinity) this.#deadline = endAt;
+  }
+
+  /** Returns whether the deployment's first version has yet to show that it works. */
+  isOnFirstTrial({ rollout, job, spec }: CohortState): boolean {
+    return rollout === undefined && job === undefined && !isStopped(spec) && this.#isFirstProven !== true;
+  }
+
+  /** Returns how much longer each ready replica must run. Once the version works, a zero is omitted. */
+  remainingMs(state: CohortState, now: Instant): ReadonlyMap<PromiseId, number> {
+    const observations = observationsOf(state, this.#observations, now);
+    const remaining = new Map<PromiseId, number>();
+    for (const promise of state.promises.values().filter(isRunning)) {
+      const ms = Math.ceil(Math.max(0, this.#endOf(state, promise, observations) - now));
+      if (observations.has(promise.id) && (ms > 0 || this.#isUnderWay(state))) remaining.set(promise.id, ms);
+    }
+    return remaining;
+  }
+
+  #isUnderWay(state: CohortState): boolean {
+    return state.rollout?.isUnderWay ?? this.isOnFirstTrial(state);
+  }
+
+  #endOf(state: CohortState, promise: PromiseRecord, observations: Observations): Instant {
+    const seen = observations.get(promise.id);
+    return seen === undefined || !isRunning(promise) ? -Infinity : seen.since + this.#lengthOf(state, seen);
+  }
+
+  #lengthOf(state: CohortState, { since, firstSeenAt, hasEverRelapsed }: Observation): number {
+    const { spec, rollout, templateHash } = state;
+    if (this.#isUnderWay(state) && !isReturn(rollout, templateHash))
+      return trialMsOf(spec, this.#trialMs, hasEverRelapsed);
+    if (isFullyProbed(spec)) return 0;
+    const trialMs = Math.min(this.#trialMs, trialMsOf(spec));
+    // A further replica of a working version only has to survive its start. A crash there shows after about as
+    // long as the start took.
+    return hasEverRelapsed ? trialMs : Math.min(trialMs, exitReportMs, 2 * (since - firstSeenAt));
+  }
+}
