@@ -76,8 +76,9 @@ export class TrialStatus {
 
   #lengthOf(state: CohortState, { since, firstSeenAt, hasEverRelapsed }: Observation): number {
     const { spec, rollout, templateHash } = state;
-    if (this.#isUnderWay(state) && !isReturn(rollout, templateHash))
-      return trialMsOf(spec, this.#trialMs, hasEverRelapsed);
+    // A rollback and a recovery restore a version that is presumed to work.
+    const isRestored = isReturn(rollout, templateHash) || rollout?.isRecovered === true;
+    if (this.#isUnderWay(state) && !isRestored) return trialMsOf(spec, this.#trialMs, hasEverRelapsed);
     if (isFullyProbed(spec)) return 0;
     const trialMs = Math.min(this.#trialMs, trialMsOf(spec));
     // A further replica of a working version only has to survive its start. A crash there shows after about as
