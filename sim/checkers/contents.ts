@@ -131,7 +131,10 @@ export class ContentChecker {
     if (command.kind !== "met" && !isRepeatedDeletion) this.#overwrite(this.#contentOf(before), content);
     if (command.kind !== "met" || command.declared === undefined) return;
     const { declared, from } = command;
-    const discarded = declared.isDeleted ? this.#deletionOf(from.group) : contentOf(declared);
+    const other = declared.isDeleted ? this.#deletionOf(from.group) : contentOf(declared);
+    // A merge can also adopt the other lineage's spec, and discard its own (rule R11).
+    const discarded =
+      command.prefers === "other" && content !== this.#contentOf(before) ? this.#contentOf(before) : other;
     for (const event of events.filter(isConflict))
       this.#conflicts.push({ discarded, at: this.#world.clock.now(), event: keyOf(event) });
   }

@@ -4,6 +4,7 @@
  * ended may cost that side its quorum, so the check then does not apply.
  */
 import type { CohortState } from "../../src/core/cohort/state.ts";
+import { isCause } from "../../src/model/causes/parse.ts";
 import { isDescendant } from "../../src/model/cohort/cohort-record.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
 import type { World } from "../world/world.ts";
@@ -12,6 +13,7 @@ import { isExempt } from "./exemptions.ts";
 interface Merge {
   readonly winner: CohortState;
   readonly loser: CohortState;
+  readonly isRemembered: boolean;
 }
 
 export class QuorumChecker {
@@ -50,12 +52,15 @@ export class QuorumChecker {
         const fork = loser.relations?.line.find(({ group }) => group === winner.group);
         if (fork === undefined) return [];
         if (isExempt("merge during a further fault", !this.#isUndisturbed)) return [];
-        // Without a later change, the proof is a voter's memory of the other side's absence (rule R4).
+        // Unless only this side has a change, the proof is a voter's memory of the other side's absence (rule R4).
         const isRemembered =
           this.#world.options.viewSize === undefined && (!restartsVoter || winner.voters.length > 1);
-        const isChanged = fork.isComplete === true && winner.specVersion > fork.specVersion;
+        const isChanged =
+          fork.isComplete === true &&
+          winner.specVersion > fork.specVersion &&
+          loser.specVersion <= fork.specVersion;
         if (isExempt("merge without proof of the quorum", !isRemembered && !isChanged)) return [];
-        return [{ winner, loser }];
+        return [{ winner, loser, isRemembered }];
       }),
     );
   }
@@ -69,7 +74,11 @@ export class QuorumChecker {
   violations(): readonly string[] {
     const states = this.#states();
     return this.#merges
-      .filter(({ loser }) => states.some((one) => continues(one, loser)))
+      .filter(({ loser, isRemembered }) => {
+        const final = states.find((one) => continues(one, loser));
+        if (final === undefined) return false;
+        return !isExempt("merge without proof of the quorum", !isRemembered && hasChangedFirst(final, loser));
+      })
       .map(
         ({ winner, loser }) =>
           `M1: ${deploymentName(winner.spec)}: ${winner.group} kept its quorum, but lost to ${loser.group}`,
@@ -81,6 +90,15 @@ export class QuorumChecker {
       ({ agent }) => agent?.cohorts().flatMap(({ state }) => state ?? []) ?? [],
     );
   }
+}
+
+/** Returns whether `loser` has changed its spec between the heal and the merge. */
+function hasChangedFirst({ history, historyCount }: CohortState, loser: CohortState): boolean {
+  const since = history.slice(Math.max(0, history.length - (historyCount - loser.historyCount)));
+  const first = since.find(({ kind }) =>
+    ["declared", "scaled", "deleted", "failed", "conflict"].includes(kind),
+  );
+  return first !== undefined && !isCause(first.cause, "change-adopted");
 }
 
 function continues(state: CohortState, { group }: CohortState): boolean {

@@ -3,7 +3,6 @@ import { afterEach, expect, test } from "bun:test";
 import { quorumMemoryMs } from "../../src/core/bootstrap/recovery/kept-quorum.ts";
 import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
-import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
 import { isLong } from "../../test/rounds.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import { cut, Fleet, key, spec } from "./recovery-fleet.ts";
@@ -157,28 +156,6 @@ test.each(
   await fleet.whole(2, 30_000);
 });
 
-test.each([
-  { isChanged: true, stallMs: 0, wins: "majority" },
-  { isChanged: true, stallMs: 3_000, wins: "majority" },
-  { isChanged: false, stallMs: 0, wins: "minority" },
-])(
-  "only a change of the quorum wins over a deletion and a new creation: %j",
-  async ({ isChanged, stallMs, wins }) => {
-    await boot(3);
-    await fleet.write("declare");
-    const { leader, isolated } = await partition();
-    await fleet.write("delete", isolated);
-    await world.run(5_000);
-    await fleet.write("declare", isolated, withImage("minority"));
-    if (isChanged) await fleet.write("declare", leader, withImage("majority"));
-    await stall(leader, stallMs);
-    expect((await fleet.settled()).spec.template.containers[0]?.image).toBe(wins);
-    expect((await conflicts()).join().includes("minority")).toBe(isChanged);
-    expect(world.logged("discarded-by-deletion")).toEqual([]);
-    await fleet.whole(3, 30_000);
-  },
-);
-
 test.each(["the leader stalls for 3 s", "the leader's agent restarts"] as const)(
   "the quorum keeps its history and its replicas without a change of the spec if %s",
   async (heal) => {
@@ -248,8 +225,8 @@ test("a voter that returns with a change that has already lost does not replace 
   await boot(3);
   await fleet.write("declare");
   const { leader, follower, isolated } = await partition();
-  await fleet.write(4, isolated);
   await fleet.write(2, leader);
+  await fleet.write(4, isolated);
   await world.run(1_000);
   // After its restart, the follower has seen no node die, and starts no recovery of its own.
   for (const node of [leader, follower]) world.powerOff(node);
@@ -315,27 +292,6 @@ test("the quorum's spec wins if its leader is destroyed before it has published 
   expect(await conflicts()).toHaveLength(1);
 });
 
-test.each([0, 3_000])(
-  "the quorum wins if both sides have deleted the deployment and created it again, and its leader stalls for %d ms",
-  async (stallMs) => {
-    await boot(3);
-    await fleet.write("declare");
-    const { leader, isolated, minority } = await partition();
-    for (const node of [isolated, leader]) await fleet.write("delete", node);
-    await world.run(5_000);
-    await fleet.write("declare", isolated, withImage("minority"));
-    await fleet.write("declare", leader, withImage("majority"));
-    await world.run(3_000);
-    const quorum = world.nodes.filter((node) => !minority.includes(node));
-    const leads = ({ isCurrentLeader, state }: CohortMember) => isCurrentLeader && state?.status === "active";
-    const next = quorum.find((node) => agentOf(node).cohorts().some(leads));
-    await stall(defined(next, "a leader"), stallMs);
-    await world.run(30_000);
-    expect((await fleet.settled()).spec.template.containers[0]?.image).toBe("majority");
-    expect(await conflicts()).toEqual([expect.stringContaining("minority")]);
-  },
-);
-
 test.each([
   { recovers: "the minority", writes: true, warnings: 1 },
   { recovers: "the minority", writes: false, warnings: 0 },
@@ -364,39 +320,6 @@ test.each([
   for (const node of lost) await world.startAgent(node);
   await world.run(30_000);
   expect(world.logged("discarded-by-conflict")).toHaveLength(warnings);
-});
-
-test("a pause on the losing side is reported, unless both sides know of it", async () => {
-  await boot(3);
-  await fleet.write("declare");
-  const steer = (node: SimulatedNode, kind: "pause" | "resume") =>
-    settled(agentOf(node).deployments.steer(key, { kind }, options()));
-  await steer(world.node(1), "pause");
-  await steer(world.node(1), "resume");
-  await partition();
-  world.net.healAll();
-  await fleet.settled();
-  expect(world.logged("discarded-by-conflict")).toEqual([]);
-  await steer((await partition()).isolated, "pause");
-  world.net.healAll();
-  expect(await world.until(() => world.logged("discarded-by-conflict").length > 0, 15_000)).toBe(true);
-});
-
-test("an update that waits for a dependency on the losing side is reported", async () => {
-  await boot(3);
-  await fleet.write("declare");
-  const { isolated } = await partition();
-  const update = { ...withImage("minority"), after: { "default/db": "ready" } } as const;
-  const afterVersions = { "default/db": { templateHash: "0".repeat(64), epoch: 1, index: 9 } };
-  const held = agentOf(isolated).deployments.declare(update, {
-    ...options(),
-    createOnly: false,
-    afterVersions,
-  });
-  expect(await settled(held)).toMatchObject({ ok: true });
-  world.net.healAll();
-  expect(await world.until(() => world.logged("discarded-by-conflict").length > 0, 15_000)).toBe(true);
-  expect(world.logged("discarded-by-conflict")).toMatchObject([{ images: "minority" }]);
 });
 
 test("the quorum wins over both parts of a minority that has split again, while its leader stalls", async () => {

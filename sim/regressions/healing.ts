@@ -23,13 +23,6 @@ export const healing: readonly Regression[] = [
     "before it has published",
   ),
   row(
-    "the minority wins if both sides delete a deployment and create it again",
-    merge,
-    "hasRecovered(holding) && !hasRecovered(own)",
-    "false",
-    "both sides have deleted",
-  ),
-  row(
     "a follower takes a stalled leader for none, and yields to the minority",
     "node/cohorts/routing/poll-voters.ts",
     "(await kept) !== undefined",
@@ -66,7 +59,7 @@ export const healing: readonly Regression[] = [
   ),
   row(
     "a new deployment refuses for good the deletion that its predecessor has merged (seed 784344192)",
-    "node/bootstrap/recovery-queries.ts",
+    "node/bootstrap/propose.ts",
     " || isRepeatAfterDeletion(response.value.error)",
     "",
     "the winner's predecessor has merged",
@@ -100,13 +93,6 @@ export const healing: readonly Regression[] = [
     "after a real outage",
   ),
   row(
-    "the minority wins by deleting a deployment and creating it again",
-    "core/bootstrap/succession.ts",
-    "priorLineAfter(tombstone),",
-    "undefined,",
-    "a deletion and a new creation",
-  ),
-  row(
     "requests follow the minority's record as a partition heals",
     "node/requests/deployments/look-up.ts",
     "return ancestor === undefined ?",
@@ -121,19 +107,30 @@ export const healing: readonly Regression[] = [
     "only a follower has stored",
   ),
   row(
-    "a merge drops a held update silently",
-    "node/bootstrap/recovery-queries.ts",
-    "if (request.winner !== undefined) reportUnmerged",
-    "if (false) reportUnmerged",
-    "waits for a dependency",
-  ),
-  row(
     "a follower that has not learned of a commit yields to a deletion",
     "node/bootstrap/ancestors.ts",
     "newestOf(member) ?? state",
     "state",
     "wins over a deletion on",
   ),
+  {
+    bug: "a merge drops a held update silently",
+    patches: [
+      {
+        file: "node/bootstrap/recovery-queries.ts",
+        original: "if (request.winner !== undefined) reportUnmerged",
+        replacement: "if (false) reportUnmerged",
+      },
+    ],
+    testFile: "./sim/cohorts/open-conflicts.test.ts",
+    testName: "waits for a dependency",
+  },
+  {
+    bug: "a change that was never committed wins over the survivor's later one",
+    patches: [{ file: rule, original: "isComplete && isUnchanged", replacement: "isComplete" }],
+    testFile: "./sim/cohorts/returning-voters.test.ts",
+    testName: "never committed",
+  },
   {
     bug: "the creator of a document publishes the record of a concurrent creation",
     patches: [

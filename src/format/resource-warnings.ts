@@ -53,6 +53,12 @@ export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceW
         what: `${nodeName} has a copy of a replicated volume with writes that the replica lacks`,
         next: `muster volume ls shows the copy as "diverged" or "differs"; see "Choose a copy" in ${manualCommand("guides/repair-volumes")}`,
       };
+    case "discarded-change":
+      return {
+        brief: "conflict",
+        what: `${nodeName} has logged a conflict: a change of a document, a store or a deleted deployment was discarded`,
+        next: `search the agent's log there for "discarded-change", and repeat the change if you need it; the warning ends after 24 hours, or when that agent restarts`,
+      };
     case "packet-loss":
       return {
         brief: subject === undefined ? "packet loss" : `packet loss to ${subject}`,

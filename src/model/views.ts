@@ -1,4 +1,5 @@
 /** The API's response types, which the server and the CLI share. */
+import type { Conflict } from "./cohort/conflict.ts";
 import type { OldCopyView } from "./storage/volume-move.ts";
 import type { JobView } from "./jobs/job.ts";
 import type { Advice } from "./problems/advice.ts";
@@ -231,6 +232,8 @@ export interface DeploymentView {
    * A dependency has exited or failed permanently, and will not reach its condition without intervention.
    */
   readonly awaitsInVain?: true;
+  /** The discarded changes that no user has dealt with, oldest first. */
+  readonly conflicts?: readonly (Omit<Conflict, "cause"> & { readonly cause: string })[];
   /**
    * An update that is waiting for versions of other deployments. All other fields of the view describe the
    * version from before that update.

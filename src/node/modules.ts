@@ -468,6 +468,7 @@ export class Modules {
       peers: this.peers,
       membership: this.membership,
       imageMountOf: (terms) => this.replication?.mountPath(terms),
+      hasDiscardedChange: () => this.meters.discarded.hasWarning,
       hasDivergedCopy: () => this.replication?.hasDivergedCopy === true,
     });
   }

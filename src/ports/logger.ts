@@ -3,6 +3,8 @@
  */
 export type LogFields = Readonly<Record<string, string | number | boolean | undefined>> & {
   readonly logCode?: LogCode;
+  /** Raises this warning of the machine, which refers users to the line. */
+  readonly warning?: "discarded-change";
 };
 
 /** Identifies a line that programs look for, so that its message can be reworded. */

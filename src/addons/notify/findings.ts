@@ -116,7 +116,7 @@ export function findingsOf(
       machine.id,
       nodeFinding(machine, [...new Set(newDeaths.map(({ deployment }) => deployment))], nowMs),
     );
-    for (const topic of ["disk", "load", "clock", "copies", "network", "limits"] as const)
+    for (const topic of ["disk", "load", "clock", "copies", "network", "limits", "conflict"] as const)
       found.set(`${topic} ${machine.id}`, warningFinding(machine, topic));
   }
   for (const store of state.stores ?? [])
@@ -153,12 +153,13 @@ export function rateFleet(state: FleetState, nowMs: number): readonly RatedDeplo
   return [...rated.values()].filter(({ name }) => state.deployments.has(name) || state.unsure?.has(name));
 }
 
-type Topic = "disk" | "load" | "clock" | "copies" | "network" | "limits";
+type Topic = "disk" | "load" | "clock" | "copies" | "network" | "limits" | "conflict";
 
 function topicOf(warning: ResourceWarning): Topic {
   if (isClockWarning(warning)) return "clock";
   if (isPacketLoss(warning)) return "network";
   if (warning.kind === "diverged-copy") return "copies";
+  if (warning.kind === "discarded-change") return "conflict";
   if (warning.kind === "missing-cgroup") return "limits";
   return ["space", "inodes"].includes(warning.kind) ? "disk" : "load";
 }
@@ -174,6 +175,7 @@ function warningFinding({ name, status, warnings = [] }: NodeView, topic: Topic)
     clock: `the clock of ${name} no longer has a warning`,
     copies: `${name} no longer has a diverged copy`,
     network: `${name} no longer reports packet loss`,
+    conflict: `${name} no longer reports a conflict`,
     limits: `the kernel of ${name} enforces all limits`,
   }[topic];
   if (status !== "alive") return { ...plain, state: "unsettled", headline };

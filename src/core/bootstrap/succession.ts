@@ -28,9 +28,10 @@ export function successionAfter(tombstone: CohortRecord | undefined, evictedEpoc
   return evictedEpoch === 0 ? { epoch: 1 } : { epoch: evictedEpoch + 1, series: "new" };
 }
 
-function priorLineAfter({ ancestry, priorLine }: CohortRecord): CohortRecord["priorLine"] {
-  const line = ancestry?.line.filter(({ isComplete }) => isComplete) ?? [];
-  return line.length > 0 ? line : priorLine;
+/** A tombstone has no spec version, but its own version is at least as high. */
+function priorLineAfter({ ancestry, group, version }: CohortRecord): CohortRecord["priorLine"] {
+  const line = (ancestry?.line ?? []).map((one) => ({ group: one.group, specVersion: one.specVersion }));
+  return line.length > 0 ? [...line, { group, specVersion: version }] : undefined;
 }
 
 export function successionOfRestore(deployment: DeploymentId, epoch: number): Succession {

@@ -4,6 +4,7 @@
  */
 import type { Cause } from "../../model/causes/cause.ts";
 import { type LeaseDuration, leaseMs } from "../../model/cohort/lease.ts";
+import type { Conflict } from "../../model/cohort/conflict.ts";
 import type { Locks } from "../../model/storage/lock.ts";
 import { activeRuns, type JobState } from "../../model/jobs/job-state.ts";
 import type { Advice } from "../../model/problems/advice.ts";
@@ -205,6 +206,8 @@ export interface CohortState {
   readonly locks?: Locks;
   /** Related lineages. Undefined for most cohorts, which were never recovered or merged. */
   readonly relations: Relations | undefined;
+  /** The conflicts that no user has dealt with, oldest first. Undefined if there are none. */
+  readonly conflicts?: readonly Conflict[];
   readonly unplaced: {
     readonly key: string;
     readonly reasons: readonly Cause[];
@@ -226,8 +229,8 @@ export function protocolOfState(state: CohortState): number {
   const { spec, heldUpdate, templates, rollout } = state;
   return Math.max(
     protocolOfSpec(spec),
-    state.unnamedData === undefined ? 0 : 7,
     rollout?.isRecovered === true ? 7 : 0,
+    (state.unnamedData ?? state.conflicts) === undefined ? 0 : 7,
     ...activeRuns(state.job).map(({ settings }) => protocolOfJob(settings)),
     heldUpdate === undefined ? 0 : protocolOfSpec(heldUpdate.spec),
     ...templates.values().map(protocolOfTemplate),

@@ -50,8 +50,8 @@ export interface CohortRecord {
    */
   readonly series?: readonly GroupId[];
   /**
-   * The ancestors of a deleted predecessor that was recovered during a partition. They may have kept their quorum,
-   * and never have seen the deletion.
+   * The lineages of the deleted predecessor, if that was a recovered cohort. A member of one of them can tell from its
+   * spec version whether the deletion has discarded a change.
    */
   readonly priorLine?: readonly Ancestor[];
   /** Set if the cohort was recovered from the surviving members of an earlier cohort. */
@@ -87,7 +87,7 @@ export interface Ancestor {
   readonly voters?: readonly NodeId[];
   /**
    * Set if the recovering node saw the voters fail, and found no uncommitted declaration. A later spec version of
-   * this ancestor was then committed on the other side of a partition.
+   * this ancestor then wins, as long as the recovered cohort has no change of its own.
    */
   readonly isComplete?: true;
 }

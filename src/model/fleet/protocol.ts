@@ -40,6 +40,7 @@ export interface Addition {
  * gets neither a replica nor a vote of such a deployment. Delete a row once `oldestProtocol` reaches its version.
  */
 export const additions: Addition[] = [
+  { since: 7, change: (change) => change.kind === "hold" && "lost" in change },
   {
     since: 7,
     template: ({ initContainers, containers }) =>

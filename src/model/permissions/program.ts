@@ -16,6 +16,10 @@ export function programCaller(program: ProgramReplica): Caller {
   return { ...known, role: api === "self" ? "viewer" : "editor", namespaces: deployment.split("/", 1) };
 }
 
+export function isProgramName(caller: string | undefined): boolean {
+  return caller?.includes("/") === true;
+}
+
 /** Whether the deployment or store of this name is the calling program's own. */
 export function isOwn(
   { program }: Caller,

@@ -3,7 +3,8 @@
  * diagnosis. A deployment is healthy if it has no problem. src/format/deployment-status.ts formats the problems
  * as text.
  */
-import { isCause } from "../causes/parse.ts";
+import { isCause, parseExit } from "../causes/parse.ts";
+import { showCause } from "../causes/show.ts";
 import type { DeploymentName } from "../ids.ts";
 import { unverifiedProblemOf } from "../ingress/verifiers.ts";
 import { openRunOf } from "../jobs/open-run.ts";
@@ -162,6 +163,7 @@ export function problemsOfWatched(
     ...ofCopies,
     ...problemsOfReports(deployment, view.replicas.filter(mayReport)),
     ...closedHostProblems(view, around.nowMs),
+    ...conflictProblems(view),
     ...view.replicas.flatMap((replica) => limitProblems(replica, around.nowMs)),
     ...view.replicas
       .filter(mayReport)
@@ -224,6 +226,17 @@ function closedHostProblems(view: Diagnosed, nowMs: number): readonly Deployment
     replicas: [],
   } as const;
   return [problem(symptom, "attention", { kind: "follow-program", text: found.next })];
+}
+
+/** A conflict never needs `person`, which would fail the waits of other commands. */
+function conflictProblems({ conflicts = [] }: Diagnosed): readonly DeploymentProblem[] {
+  return conflicts.map(({ atMs, cause, helps }, at) => {
+    const id = at === 0 ? "conflict" : `conflict-${at + 1}`;
+    const message = `conflict: ${showCause(parseExit(cause))}`;
+    const symptom = { kind: "reported", id, message, sinceMs: atMs, replicas: [] } as const;
+    const text = `${helps.length > 0 ? "or " : ""}apply the current spec again to keep it`;
+    return problem(symptom, "attention", ...helps, { kind: "follow-program", text });
+  });
 }
 
 function startProblems(

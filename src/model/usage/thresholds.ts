@@ -35,7 +35,7 @@ export function nextWarnings(before: WarningState, measurements: readonly Measur
 
 function samplesNeeded(warning: ResourceWarning, isActive: boolean): number {
   const { kind } = warning;
-  if (isClockWarning(warning)) return 1;
+  if (isClockWarning(warning) || kind === "discarded-change") return 1;
   // After an agent's restart, the copies may not have been read by the first sample.
   if (kind === "diverged-copy") return isActive ? 2 : 1;
   if (kind === "space" || kind === "inodes") return 6;

@@ -7,10 +7,12 @@
  */
 import type { Membership } from "../fleet/membership/membership.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
-import { BootstrapDriver, type BootstrapDriverPorts } from "./bootstrap-driver.ts";
+import { BootstrapDriver } from "./bootstrap-driver.ts";
+import { lostSpec, reportLost } from "./discarded-changes.ts";
+import type { ProposingPorts } from "./propose.ts";
 import { discardedSpecFields } from "./recovery-messages.ts";
 
-export interface LateBootstrapPorts extends BootstrapDriverPorts {
+export interface LateBootstrapPorts extends ProposingPorts {
   readonly membership: Pick<Membership, "isSettled" | "newcomer">;
 }
 
@@ -27,12 +29,14 @@ export async function settleBootstrap(ports: LateBootstrapPorts, member: CohortM
       isOver: () => !member.isLeader,
       runEffect: async ({ kind }) => {
         // The bootstrap node may have acknowledged the creation just before it died.
-        if (kind === "refuse" && state !== undefined && record.ancestry === undefined)
+        if (kind === "refuse" && state !== undefined && record.ancestry === undefined) {
           ports.logger.warn(
             "conflict: a deployment was created twice, and the spec of this interrupted creation has been discarded",
             { logCode: "discarded-creation", ...discardedSpecFields(state.spec) },
           );
-        else if (kind === "refuse")
+          const { spec, declaredMs, templateHash } = state;
+          void reportLost(ports, record, { ...lostSpec(spec, declaredMs), templateHash });
+        } else if (kind === "refuse")
           ports.logger.info(
             "discarding a cohort whose recovery was interrupted: another cohort of the deployment takes precedence",
             {

@@ -6,7 +6,8 @@ import { lateDeletionOf } from "../../core/cohort/lineages/declared-state.ts";
 import { retryMinMs } from "../../core/bootstrap/recovery/lineage-merge.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { pause } from "../../ports/clock.ts";
-import { deletionRequestId, proposeTo, type RecoveryQueryPorts } from "./recovery-queries.ts";
+import { proposeTo } from "./propose.ts";
+import { deletionRequestId, type RecoveryQueryPorts } from "./recovery-queries.ts";
 
 const attemptsMax = 5;
 

@@ -3,9 +3,8 @@
  * lookups and calls to this node's cohort member.
  */
 import { machineHosts } from "../../model/fleet/websocket-address.ts";
-import type { UserChange } from "../../core/cohort/log/commands.ts";
 import { restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
-import { isRepeatAfterDeletion } from "../../core/cohort/lineages/inherited-requests.ts";
+import { precedenceFacts } from "../../core/cohort/lineages/precedence.ts";
 import type {
   RecoveryResponse,
   CohortAddress,
@@ -20,13 +19,12 @@ import { canonicalJson, sha256Hex } from "../../wire/encoding/digest.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Transport } from "../../ports/transport.ts";
-import { requestChange } from "../cohorts/routing/change-request.ts";
 import { pollVoters } from "../cohorts/routing/poll-voters.ts";
-import { callLeader } from "../cohorts/routing/leader-route.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { heldOf } from "../promises/lineage-handover.ts";
 import { gatherSurvivingState, readNewest, type RecoverCohortPorts } from "./recover-cohort.ts";
+import { proposeTo, queryTimeoutMs } from "./propose.ts";
 import { reportUnmerged } from "./unmerged-changes.ts";
 import { gatherLocated } from "./gather-located.ts";
 
@@ -40,7 +38,6 @@ export interface RecoveryQueryPorts extends RecoverCohortPorts {
   readonly transport: Pick<Transport, "addresses">;
 }
 
-export const queryTimeoutMs = 1_000;
 const settlePauseMs = 20;
 
 export async function runRecoveryQuery(
@@ -140,6 +137,7 @@ async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAdd
     ...pinsField(pins.get(templateHash)),
     isDeleted: status !== "active",
     ...omitUndefined({ job: state.job }),
+    ...precedenceFacts(state),
   };
   // R10: the winner may have been recovered with this member's uncommitted changes. Merged again, those
   // changes would conflict with the winner's later changes.
@@ -161,19 +159,4 @@ async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAdd
 /** Both the members and the directory nodes deliver a lineage's deletion. The common ID makes that one conflict. */
 export function deletionRequestId(group: GroupId): string {
   return `deleted/${group.slice(-12)}`;
-}
-
-export async function proposeTo(
-  ports: RecoveryQueryPorts,
-  cohort: CohortAddress,
-  { requestId, change }: { readonly requestId: string; readonly change: UserChange },
-): Promise<LeaderReply> {
-  const { peers, clock } = ports;
-  const request = { group: cohort.group, requestId, change };
-  const response = await callLeader(ports, cohort, clock.now() + queryTimeoutMs, (node, timeoutMs) =>
-    requestChange(peers, node, request, timeoutMs),
-  );
-  if (!response.ok) return response.error.isStale ? "forgotten" : "not-taken";
-  // A deleted predecessor of the cohort may have applied the same request from another member.
-  return response.value.ok || isRepeatAfterDeletion(response.value.error) ? "taken" : "not-taken";
 }

@@ -30,7 +30,8 @@ import { fleetInputOf, localStateOf, surveyOf, type HoldingsPorts } from "./reco
 import { repairHidden, type ForeignTombstonePorts } from "./foreign-tombstones.ts";
 import { deliverLateDeletion } from "./late-deletion.ts";
 import { settleBootstrap, type LateBootstrapPorts } from "./late-bootstrap.ts";
-import { runRecoveryQuery, queryTimeoutMs, type RecoveryQueryPorts } from "./recovery-queries.ts";
+import { runRecoveryQuery, type RecoveryQueryPorts } from "./recovery-queries.ts";
+import { queryTimeoutMs } from "./propose.ts";
 import { isolatedNote, logRecovery, refusalProblem } from "./recovery-messages.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 

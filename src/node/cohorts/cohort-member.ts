@@ -586,7 +586,7 @@ export class CohortMember {
         this.#ports.publishRecord(effect.record);
         return;
       case "event":
-        logConflict(this.#ports.logger, effect.event, this.#cohortRecord);
+        logConflict(this.#ports, effect.event, this.#cohortRecord);
         return this.events.publish(effect.event);
       case "search":
       case "end-search":

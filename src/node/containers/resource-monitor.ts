@@ -49,6 +49,7 @@ export interface ResourceMonitorPorts extends PersistedRecordPorts, ResourceRead
   /** Returns where the replica's replicated volumes are mounted. */
   readonly imageMountOf: (terms: PromiseTerms) => string | undefined;
   readonly hasDivergedCopy: () => boolean;
+  readonly hasDiscardedChange: () => boolean;
 }
 
 /** The parts of the data directory that grow. Each may be a filesystem of its own. */
@@ -123,6 +124,9 @@ export class ResourceMonitor {
         ...this.#measureClock(),
         ...(this.#ports.hasDivergedCopy()
           ? [{ warning: { kind: "diverged-copy" }, level: levels.high }]
+          : []),
+        ...(this.#ports.hasDiscardedChange()
+          ? [{ warning: { kind: "discarded-change" }, level: levels.high }]
           : []),
       ]),
     );

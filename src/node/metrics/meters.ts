@@ -22,16 +22,17 @@ export class Meters {
   readonly ports: { readonly store: MeteredStore; readonly images: MeteredImages; readonly logger: Logger };
   readonly restarts = new RestartCount();
   readonly programs: ProgramGauges;
-  readonly #discarded = new DiscardedCount();
+  readonly discarded: DiscardedCount;
 
   constructor(ports: MetersPorts) {
-    const logger = this.#discarded.observe(ports.logger);
+    this.discarded = new DiscardedCount(ports.clock);
+    const logger = this.discarded.observe(ports.logger);
     this.ports = { store: new MeteredStore(ports), images: new MeteredImages(ports.images), logger };
     this.programs = new ProgramGauges(ports.clock);
   }
 
   families(): readonly MetricFamily[] {
-    return [this.restarts, this.#discarded, this.ports.store, this.ports.images, this.programs].flatMap(
+    return [this.restarts, this.discarded, this.ports.store, this.ports.images, this.programs].flatMap(
       (one) => one.families(),
     );
   }

@@ -69,7 +69,12 @@ const request = {
   checksEnds: v.exactOptional(v.literal(true)),
   skipsUsedNumbers: v.exactOptional(v.literal(true)),
   opensData: v.exactOptional(v.literal(true)),
+  opensConflict: v.exactOptional(v.literal(true)),
+  endsConflicts: v.exactOptional(v.literal(true)),
+  restatesSpec: v.exactOptional(v.literal(true)),
 };
+
+const conflictFields = { atMs: millisSchema, cause: causeSchema, helps: helpsSchema };
 
 const unplaced = {
   key: textSchema,
@@ -167,6 +172,8 @@ const metChange = {
       pins: v.exactOptional(pinsSchema),
       isDeleted: v.boolean(),
       job: v.exactOptional(jobStateSchema),
+      changedMs: v.exactOptional(millisSchema),
+      replacedImages: v.exactOptional(v.array(v.string())),
     }),
   ),
   held: heldSchema,
@@ -174,6 +181,7 @@ const metChange = {
   addsSlots: v.exactOptional(v.literal(true)),
   keepsOutcomes: v.exactOptional(v.literal(true)),
   keepsRuns: v.exactOptional(v.literal(true)),
+  prefers: v.exactOptional(v.picklist(["own", "other"])),
   handover: v.exactOptional(handoverSchema),
 };
 const storeChange = { kind: v.literal("store"), change: storeChangeSchema };
@@ -215,6 +223,13 @@ const holdChange = {
   kind: v.literal("hold"),
   epoch: countSchema,
   discarded: v.exactOptional(v.object({ node: idSchema, requests: v.array(v.string()) })),
+  lost: v.exactOptional(
+    v.object({
+      ...conflictFields,
+      templateHash: v.exactOptional(hashSchema),
+      isPaused: v.exactOptional(v.boolean()),
+    }),
+  ),
 };
 
 /** A user's change to an existing deployment, forwarded to the cohort's leader. */
@@ -524,6 +539,7 @@ export const cohortStateSchema = v.object({
   ),
   job: v.exactOptional(jobStateSchema),
   store: v.exactOptional(storeStateSchema),
+  conflicts: v.exactOptional(v.array(v.object(conflictFields))),
   unplaced: v.object(unplaced),
   history: v.array(historyEventSchema),
   historyCount: countSchema,

@@ -320,6 +320,12 @@ export function deploymentFieldsOf(is: ViewRules) {
         ),
       }),
     ),
+    conflicts: optional(
+      described(
+        v.array(is.object({ atMs: is.count, cause: text, helps: is.helps })),
+        "The discarded changes that no user has dealt with, oldest first.",
+      ),
+    ),
     awaitsInVain: optional(
       described(
         v.literal(true),

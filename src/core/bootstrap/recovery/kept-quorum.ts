@@ -15,17 +15,18 @@ export interface Descendant {
   readonly ancestor: Ancestor;
 }
 
-/** Returns the cohort as each of its ancestors sees it. To the ancestors of its predecessor, it is a deletion. */
+/** Returns the cohort as each of its ancestors sees it. */
 export function descendantsOf({
   founder,
   deleted,
   ancestry,
-  priorLine = [],
+  declaration,
 }: CohortRecord): readonly Descendant[] {
-  return [
-    ...priorLine.map((ancestor) => ({ founder, deleted: true, ancestor })),
-    ...(ancestry?.line ?? []).map((ancestor) => ({ founder, deleted, ancestor })),
-  ];
+  return (ancestry?.line ?? []).map(({ isComplete, ...ancestor }) => {
+    // Voters that were really off may have a change that was never committed, which must not replace a later one.
+    const isUnchanged = !deleted && (declaration?.specVersion ?? 0) <= ancestor.specVersion;
+    return { founder, deleted, ancestor: { ...ancestor, ...(isComplete && isUnchanged && { isComplete }) } };
+  });
 }
 
 /** The knowledge of one member of the ancestor. */

@@ -22,7 +22,6 @@ import {
 import {
   compareCohortRecords,
   isDeposedBy,
-  isDescendant,
   rankOfRecord,
   type CohortRecord,
 } from "../../../model/cohort/cohort-record.ts";
@@ -299,29 +298,9 @@ export function asDescendant(
   member: Member | undefined,
 ): Descendant | undefined {
   const state = member?.newest ?? member?.applied;
-  const descendant = descendantsOf(holding).find(({ ancestor }) => ancestor.group === group);
   if ([state?.spec, holding.declaration?.spec].some((spec) => spec?.template.copies !== undefined))
     return undefined;
-  if (state !== undefined && isRecreatedByMinority(holding, state.record))
-    return {
-      founder: holding.founder,
-      deleted: false,
-      ancestor: { group, specVersion: 0, isComplete: true },
-    };
-  if (descendant === undefined || state === undefined || isDescendant(holding, group)) return descendant;
-  // The descendant was deleted and created again. Only a change of the spec wins over that (rule R5).
-  const isChanged = state.status === "active" && state.specVersion > descendant.ancestor.specVersion;
-  return isChanged && state.spec.guarantee !== "exclusive" ? descendant : undefined;
-}
-
-/**
- * R5: returns true if both sides deleted a deployment and created it again, and only the side of `holding` had to
- * recover it first. That recovery gave `holding` the higher epoch.
- */
-function isRecreatedByMinority(holding: CohortRecord, own: CohortRecord): boolean {
-  const hasRecovered = ({ priorLine = [] }: CohortRecord): boolean =>
-    priorLine.some(({ group }) => group === own.series?.at(-1));
-  return !holding.deleted && !own.deleted && hasRecovered(holding) && !hasRecovered(own);
+  return descendantsOf(holding).find(({ ancestor }) => ancestor.group === group);
 }
 
 /** Starts from the higher of the two epochs, because the cohort in `holding` can take precedence even with a lower one. */

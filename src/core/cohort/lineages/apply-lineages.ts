@@ -1,7 +1,7 @@
 /**
  * Applies the log entries that merge a losing lineage's spec changes and running replicas into this lineage.
  */
-import { causeText } from "../../../model/causes/cause.ts";
+import { causeText, type Cause, type CauseFields } from "../../../model/causes/cause.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
 import type { Advice } from "../../../model/problems/advice.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -10,8 +10,8 @@ import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { otherFieldChanges } from "../../../model/deployment/spec-changes.ts";
 import { isSameVersion } from "../../../model/deployment/spec-version.ts";
-import { formatImages, keepsData } from "../../../model/deployment/template.ts";
-import type { UserChange, OtherDeclaration } from "../log/commands.ts";
+import { keepsData } from "../../../model/deployment/template.ts";
+import type { UserChange, OtherDeclaration, RequestStamp } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import { mergeJob } from "../jobs/recovery.ts";
 import { applyEverywhereSlots } from "../scheduling/everywhere.ts";
@@ -24,11 +24,15 @@ import { commonVersion, withMerged, type HeldInstance } from "../../../model/coh
 import { dropUpdate } from "../versions/held-update.ts";
 import { isAutoscaled, formatScale } from "../../../model/deployment/autoscaling.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
+import { formatSpecChange, openConflict } from "./conflicts.ts";
 import { isReplicatedSlot } from "../storage/forget-copies.ts";
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
 
-export function applyLineageMerge(draft: Draft, change: Change<"met">): void {
+export function applyLineageMerge(
+  draft: Draft,
+  change: Change<"met"> & Pick<RequestStamp, "opensConflict">,
+): void {
   const { node, from, declared, held, comparesSettings, addsSlots, keepsRuns, keepsOutcomes, handover } =
     change;
   const { line = [], met = [] } = draft.relations ?? {};
@@ -47,7 +51,17 @@ export function applyLineageMerge(draft: Draft, change: Change<"met">): void {
     if (isForgotten) draft.specVersion = from.specVersion;
     const where = isForgotten ? "record" : "partition";
     const settings = comparesSettings === true ? otherFieldChanges(draft.spec, declared.spec) : [];
-    adoptDeclaration(draft, declared, { isUnchangedHere, where, node, settings, keepsOutcomes });
+    const prefers = from.specVersion >= taken ? change.prefers : undefined;
+    const { opensConflict } = change;
+    adoptDeclaration(draft, declared, {
+      isUnchangedHere,
+      where,
+      node,
+      settings,
+      keepsOutcomes,
+      prefers,
+      opensConflict,
+    });
   }
   if (declared !== undefined) addPins(draft, declared.templateHash, declared.pins);
   const merged =
@@ -105,49 +119,63 @@ interface MergeContext {
    */
   readonly settings: readonly string[];
   readonly keepsOutcomes: true | undefined;
+  readonly prefers: "own" | "other" | undefined;
+  readonly opensConflict: true | undefined;
 }
 
 /**
  * Adopts the losing lineage's spec. If both lineages changed the spec, records a conflict instead, and keeps
- * the losing spec as a version to roll back to, so that no change is lost silently.
+ * the losing spec as a version to roll back to, so that no change is lost silently. `prefers` overrides which
+ * of the two specs stays.
  */
 function adoptDeclaration(draft: Draft, declared: OtherDeclaration, context: MergeContext): void {
-  const { isUnchangedHere, where, node, settings } = context;
+  const { isUnchangedHere, where, node, settings, prefers } = context;
   const { spec, templateHash, isDeleted } = declared;
   const isSame = isSameVersion(
     { ...draft.spec, templateHash: draft.templateHash },
     { ...spec, templateHash },
   );
   if (draft.status !== "active" || (isSame && settings.length === 0 && !isDeleted)) return;
-  const text = isDeleted
-    ? causeText("other-deletion")
-    : causeText("other-spec", {
-        count: spec.replicas,
-        replicas: spec.replicas === 1 ? "replica" : "replicas",
-        spec: [formatImages(spec.template), ...settings].join(", "),
-      });
   // If only the guarantee differs, adopting the spec would replace no replica, and a running replica cannot
   // change its guarantee. Treat that as a conflict.
   const isOtherGuarantee = isSame && !isDeleted && spec.guarantee !== draft.spec.guarantee;
-  if (!isUnchangedHere || isOtherGuarantee) {
-    const helps = restoreCommands(draft, declared, context);
-    const why = isUnchangedHere ? "guarantee" : "spec";
-    const commands = helps
-      .map((one) => `${commandOf(one)}${one.kind === "apply" ? " with its manifest" : ""}`)
-      .join(" && ");
-    note(draft, {
-      kind: "conflict",
-      node,
-      cause: causeText("change-conflicts", { change: text, where, conflict: why, commands }),
-      helps,
-    });
-    return;
-  }
+  if (!isUnchangedHere && (prefers !== "other" || isOtherGuarantee))
+    return noteConflict(draft, declared, context, "spec");
+  if (isOtherGuarantee) return noteConflict(draft, declared, context, "guarantee");
+  if (prefers === "own") return noteConflict(draft, declared, context, "data");
+  const own = { spec: draft.spec, templateHash: draft.templateHash, isDeleted: false };
   dropUpdate(draft, causeText("changed-elsewhere", { where }));
   if (isDeleted) beginDeletion(draft);
   else changeSpec(draft, spec, templateHash, { keepsVersion: true });
   const kind = isDeleted ? "deleted" : "declared";
-  note(draft, { kind, node, cause: causeText("change-adopted", { change: text, where }) });
+  note(draft, {
+    kind,
+    node,
+    cause: causeText("change-adopted", { change: formatChange(declared, context), where }),
+  });
+  if (!isUnchangedHere)
+    noteConflict(draft, own, { ...context, settings: otherFieldChanges(spec, own.spec) }, "spec");
+}
+
+function noteConflict(
+  draft: Draft,
+  discarded: OtherDeclaration,
+  context: MergeContext,
+  conflict: CauseFields<"change-conflicts">["conflict"],
+): void {
+  const { where, node, opensConflict } = context;
+  const change = formatChange(discarded, context);
+  const helps = restoreCommands(draft, discarded, context);
+  const commands = helps
+    .map((one) => `${commandOf(one)}${one.kind === "apply" ? " with its manifest" : ""}`)
+    .join(" && ");
+  const cause = causeText("change-conflicts", { change, where, conflict, commands });
+  note(draft, { kind: "conflict", node, cause, helps });
+  if (opensConflict) openConflict(draft, { cause: causeText("change-discarded", { change }), helps });
+}
+
+function formatChange({ spec, isDeleted }: OtherDeclaration, { settings }: MergeContext): Cause {
+  return isDeleted ? causeText("other-deletion") : formatSpecChange(spec, settings);
 }
 
 /**

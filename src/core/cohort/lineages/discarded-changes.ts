@@ -7,6 +7,7 @@ import { causeText } from "../../../model/causes/cause.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { note, type Draft } from "../log/draft.ts";
 import type { CohortState } from "../state.ts";
+import { openConflict } from "./conflicts.ts";
 
 type Requests = Pick<CohortState, "requests">;
 
@@ -42,9 +43,11 @@ export function lacksAny(changes: readonly string[], other: Requests): boolean {
 }
 
 /** Records a conflict if this log lacks some of the discarded changes. */
-export function applyDiscarded(draft: Draft, { node, requests }: Discarded): void {
+export function applyDiscarded(draft: Draft, { node, requests }: Discarded, opensConflict?: true): void {
   const count = countMissing(requests, draft);
   if (count === 0) return;
   const changes = count === 1 ? "change" : "changes";
-  note(draft, { kind: "conflict", node, cause: causeText("changes-discarded", { count, changes }) });
+  const cause = causeText("changes-discarded", { count, changes });
+  note(draft, { kind: "conflict", node, cause });
+  if (opensConflict) openConflict(draft, { cause, helps: [] });
 }

@@ -17,6 +17,7 @@ import { restrictedChangeProblem, restrictFallback } from "./restricted-change.t
 import { note, type Draft } from "./draft.ts";
 import { applyRunChange } from "../jobs/apply-job.ts";
 import { applyEpochRaise, applyLineageMerge } from "../lineages/apply-lineages.ts";
+import { applyLostChange } from "../lineages/conflicts.ts";
 import { applyDiscarded } from "../lineages/discarded-changes.ts";
 import { beginDeletion, changeSpec, type SpecChange } from "./spec-change.ts";
 import { isOccupying, isServing, type RequestOutcome, type WriteReceipt, type HeldUpdate } from "../state.ts";
@@ -69,6 +70,11 @@ export function applyRequest(draft: Draft, change: UserChange & RequestStamp): v
   draft.requests.set(requestId, response);
   if (keepsAdvice !== true) dropSuggestions(draft, requestId, response);
   if (!response.ok) return;
+  if (change.endsConflicts === true) draft.conflicts = undefined;
+  if (change.restatesSpec === true && !response.value.changed) {
+    draft.specVersion += 1;
+    note(draft, { kind: "declared", cause: causeText("settings-changed", { count: draft.spec.replicas }) });
+  }
   if (change.opensData === true && draft.spec.replicas > draft.base.spec.replicas && hasFreeSlots(draft.spec))
     draft.closed = closedForData(draft, ownSlots(draft.base));
   if (change.kind === "declare" && change.endsFailure === true) endFailure(draft);
@@ -89,7 +95,7 @@ function dropSuggestions({ history, requests }: Draft, requestId: string, respon
   requests.set(requestId, refused(problem));
 }
 
-function restrictedResponseTo(draft: Draft, change: UserChange): RequestOutcome {
+function restrictedResponseTo(draft: Draft, change: UserChange & RequestStamp): RequestOutcome {
   const problem = restrictedChangeProblem(draft, change);
   if (problem !== undefined) return refused(problem);
   const response = responseTo(draft, change);
@@ -97,15 +103,18 @@ function restrictedResponseTo(draft: Draft, change: UserChange): RequestOutcome 
   return response;
 }
 
-function responseTo(draft: Draft, change: UserChange): RequestOutcome {
+function responseTo(draft: Draft, change: UserChange & RequestStamp): RequestOutcome {
   if (change.kind === "delete") return applyDelete(draft, change.documentDigest);
   if (change.kind === "met") {
     applyLineageMerge(draft, change);
     return receipt(draft, true);
   }
   if (change.kind === "storage") return receipt(draft, applyStorage(draft, change));
-  if (change.kind === "hold" && change.discarded !== undefined) applyDiscarded(draft, change.discarded);
-  if (change.kind === "hold") return receipt(draft, applyEpochRaise(draft, change));
+  if (change.kind === "hold") {
+    if (change.discarded !== undefined) applyDiscarded(draft, change.discarded, change.opensConflict);
+    if (change.lost !== undefined) applyLostChange(draft, change.lost);
+    return receipt(draft, applyEpochRaise(draft, change));
+  }
   const name = deploymentName(draft.spec);
   if (draft.status !== "active")
     return refused({

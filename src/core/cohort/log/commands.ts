@@ -5,6 +5,7 @@
  * Commands are plain data without Maps, undefined values or class instances, so any codec can encode them.
  */
 import type { Discarded } from "../lineages/discarded-changes.ts";
+import type { LostChange } from "../../../model/cohort/conflict.ts";
 import type { Generation } from "../../../model/storage/replication.ts";
 import type { Cause } from "../../../model/causes/cause.ts";
 import type { LoggedDuration } from "../../../model/cohort/lease.ts";
@@ -59,6 +60,10 @@ export interface OtherDeclaration {
   readonly pins?: readonly Pin[];
   readonly isDeleted: boolean;
   readonly job?: JobState;
+  /** Wall clock of the last change of the spec by a user. */
+  readonly changedMs?: number;
+  /** The images of each former version whose data a later version has opened. */
+  readonly replacedImages?: readonly string[];
 }
 
 type RequestedChange =
@@ -146,14 +151,21 @@ type RequestedChange =
       readonly keepsRuns?: true;
       /** Added by the leader: a conflict does not change what the version history says about a version. */
       readonly keepsOutcomes?: true;
+      /** Added by the leader: this lineage's spec or the other's stays, and the remaining one is a conflict. */
+      readonly prefers?: "own" | "other";
       readonly handover?: Handover;
     }
   /**
    * Raises this cohort's epoch, so that the cohort's state takes precedence. Logged when other nodes know a
    * competing cohort of the deployment, or know a later state of this cohort that most voters have lost.
-   * With `discarded`, records a conflict if the log lacks some of those changes.
+   * With `discarded` or `lost`, records a conflict if the log lacks some of those changes.
    */
-  | { readonly kind: "hold"; readonly epoch: number; readonly discarded?: Discarded }
+  | {
+      readonly kind: "hold";
+      readonly epoch: number;
+      readonly discarded?: Discarded;
+      readonly lost?: LostChange;
+    }
   /** With `documentDigest`, refused with `changed` unless the template's document has that digest. */
   | { readonly kind: "delete"; readonly documentDigest?: string };
 
@@ -325,6 +337,12 @@ export interface RequestStamp {
   readonly skipsUsedNumbers?: true;
   /** Added by the leader: additional replicas first get the slots that have data. */
   readonly opensData?: true;
+  /** Added by the leader: a conflict that the entry records stays open. */
+  readonly opensConflict?: true;
+  /** Added by the leader: the open conflicts end if the request succeeds. */
+  readonly endsConflicts?: true;
+  /** Added by the leader: the request uses up a spec version even if it changes nothing. */
+  readonly restatesSpec?: true;
 }
 
 /** A change that the leader proposes without a user request. */

@@ -64,6 +64,7 @@ export interface Draft {
   rollout: CohortState["rollout"];
   pins: CohortState["pins"];
   relations: CohortState["relations"];
+  conflicts: CohortState["conflicts"];
   job: CohortState["job"];
   store: CohortState["store"];
   readonly promises: Map<PromiseId, PromiseRecord>;
@@ -119,6 +120,7 @@ export function openDraft(
     rollout: base.rollout,
     pins: base.pins,
     relations: base.relations,
+    conflicts: base.conflicts,
     job: base.job,
     store: base.store,
     promises: new Map(base.promises),
@@ -206,6 +208,7 @@ export function closeDraft(draft: Draft): CohortState {
     replacements: draft.replacements,
     rollout: draft.rollout,
     relations: draft.relations,
+    ...omitUndefined({ conflicts: draft.conflicts }),
     job: draft.job,
     ...(draft.store === undefined || draft.status !== "active" ? {} : { store: draft.store }),
     history: history.length === 0 ? base.history : [...base.history, ...history].slice(-historyMax),

@@ -2,6 +2,7 @@
  * Replays entries with and without their flags. The other flags are tested with their features:
  *
  * - `keepsAdvice`, `comparesSettings` and `addsSlots` in lineages/lineages.test.ts
+ * - `opensConflict`, `endsConflicts`, `restatesSpec` and `prefers` in lineages/conflicts.test.ts
  * - `checksEnds` and `keepsCopies` in versions/single-replica.test.ts
  * - `keepsRuns` of `met` in jobs/jobs.test.ts
  * - `fencesByEpoch` in locks/apply-locks.test.ts

@@ -9,6 +9,10 @@
  * | `checksEnds`       | all requests       | counts an unknown exit code as 0                                        |
  * | `skipsUsedNumbers` | all requests       | may compute a template hash that another lineage has already used       |
  * | `opensData`        | all requests       | scales up into the lowest slots, even if only higher ones have data     |
+ * | `opensConflict`    | `met`, `hold`      | records a conflict only in the history                                  |
+ * | `endsConflicts`    | users' changes     | leaves the open conflicts open                                          |
+ * | `restatesSpec`     | `scale`, `declare` | uses no spec version if the spec is already as requested                |
+ * | `prefers`          | `met`              | keeps this lineage's spec exactly if this lineage has changed it        |
  * | `keepsRunning`     | `scale`, `declare` | removes the highest slots, even if only their replicas run              |
  * | `keepsVersion`     | `declare`          | starts no version history                                               |
  * | `endsFailure`      | `declare`          | leaves the last automatic rollback reported                             |
@@ -37,6 +41,9 @@ import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
 import type { LocksChange } from "../locks/apply-locks.ts";
 import { withoutRotation } from "../lineages/rotated-configs.ts";
+import { isProgramName } from "../../../model/permissions/program.ts";
+import { hasVersion } from "../lineages/conflicts.ts";
+import { preferredSpec, restatesSpec } from "../lineages/precedence.ts";
 import { hasUnknownEnd, type CohortState } from "../state.ts";
 import { declaredHash } from "../versions/running-version.ts";
 import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
@@ -44,6 +51,15 @@ import { isWantedSlot } from "../slots.ts";
 
 /** Kinds of change that may put the next `specVersion` into a template hash. */
 const hashingKinds: ReadonlySet<UserChange["kind"]> = new Set(["configs", "declare", "restart", "undo"]);
+
+const endingKinds: ReadonlySet<UserChange["kind"]> = new Set([
+  "declare",
+  "scale",
+  "restart",
+  "undo",
+  "pause",
+  "resume",
+]);
 
 /** Returns the change with its flags. */
 export function asLogged(
@@ -84,6 +100,34 @@ export function asLogged(
     ...(state?.rollout?.failure === undefined ? {} : { endsFailure: true }),
     keepsVersion: true,
   };
+}
+
+/** Returns the flags that open, decide and end conflicts. */
+export function conflictFlags(
+  change: UserChange,
+  state: CohortState | undefined,
+  context: { readonly fleet: KnownFleet; readonly by: string | undefined },
+): Pick<RequestStamp, "opensConflict" | "endsConflicts" | "restatesSpec"> & {
+  readonly prefers?: "own" | "other";
+} {
+  if (state === undefined) return {};
+  const ending = endsConflicts(state, change, context.by) ? ({ endsConflicts: true } as const) : {};
+  if (outdatedNodeNames(context.fleet, 7).length > 0) return ending;
+  if (change.kind === "met" && change.declared !== undefined) {
+    const prefers = change.handover && preferredSpec(state, change.declared, change.from.group);
+    return { opensConflict: true, ...(prefers && { prefers }) };
+  }
+  if (change.kind === "hold" && change.discarded !== undefined) return { opensConflict: true };
+  return { ...ending, ...(restatesSpec(state, change, context) && { restatesSpec: true }) };
+}
+
+/**
+ * Returns whether the request deals with the open conflicts. A user's request does so even if it changes nothing.
+ * A program such as GitOps applies old versions again by itself, so only its new versions count.
+ */
+function endsConflicts(state: CohortState, change: UserChange, by: string | undefined): boolean {
+  if (state.conflicts === undefined || !endingKinds.has(change.kind)) return false;
+  return !isProgramName(by) || (change.kind === "declare" && !hasVersion(state, change.templateHash));
 }
 
 /** Returns the flags of a rollback that must check whether `start-first` suits the restored template. */

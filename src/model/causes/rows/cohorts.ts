@@ -291,6 +291,8 @@ export const cohortRows = {
     shown:
       "the deployment was {change} {where}, but {conflict}, so this side's spec stays. To use the other: {commands}",
   },
+  "change-discarded":
+    "the deployment was also {change:cause} on other machines, and that change was discarded",
   "changes-discarded":
     "{count:number} acknowledged {changes:change|changes} may be lost, because a machine's disk was restored to an older state; check the latest changes, and repeat the missing ones",
   "other-spec": {
@@ -298,6 +300,7 @@ export const cohortRows = {
     shown: "changed to {count} {replicas} of {spec}",
   },
   "other-deletion": "deleted",
+  "other-steering": "told to {action:pause|resume} its updates",
   "changed-elsewhere": {
     stored: "it was declared otherwise {where:otherLineage}",
     shown: "the spec was changed {where}",

@@ -10,6 +10,7 @@ export const phrases = {
   conflict: {
     spec: ["changed here as well", "it was changed here too"],
     guarantee: ["its replicas here have another guarantee", "the replicas here have a different guarantee"],
+    data: ["newer images have its data here", "newer images have used its data here"],
   },
   hostAccess: {
     program: ["program of the machine", "a host process"],

@@ -263,7 +263,7 @@ export function deploymentView(
       nameOf: (node) => nodeNameOf(fleet, node),
       isUp: (node) => mayRespond(fleet, node),
     }),
-    ...omitUndefined({ imageCopies }),
+    ...omitUndefined({ imageCopies, conflicts: state.conflicts }),
     unplaced: state.unplaced.reasons,
     ...(obstacles === undefined ? {} : { obstacles, why: unschedulableReasonsOf(state, obstacles, fleet) }),
     ...helpsField(helps),
