@@ -95,8 +95,13 @@ export class Ledger {
     );
     for (const [name, all] of groups) {
       const last = all.at(-1);
-      const hasBeenEmpty = this.saved.some((one) => one.content === "empty" && one.volume === last?.volume);
-      for (const { key, content } of all.slice(hasBeenEmpty ? -1 : -this.#keepOf(last?.fleet ?? "")))
+      // The backups of an emptied volume count for its data, but never displace the last one with files.
+      const isEmptied = ({ fleet, volume, content }: Saved): boolean =>
+        content === "empty" && all.some((one) => one.fleet === fleet && one.volume === volume);
+      const newest = this.saved
+        .filter((one) => all.includes(one) || isEmptied(one))
+        .slice(-this.#keepOf(last?.fleet ?? ""));
+      for (const { key, content } of all.filter((one) => one === last || newest.includes(one)))
         if (!kept.has(key) && !this.#deletedByUser.has(key)) {
           this.faults.push(`retention deleted ${content}, one of the last backups of ${name}: ${key}`);
           this.#deletedByUser.add(key);

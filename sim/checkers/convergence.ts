@@ -83,7 +83,11 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
     // An old replica is kept while its replacement cannot be scheduled.
     const isKept = isOutdated && state.unplaced.key !== "";
     const isDown = promise.phase !== "running" && promise.phase !== "completed";
-    if (isDown && !isExempt("failing replica kept by an update", isKept)) return `${at} is ${promise.phase}`;
+    if (
+      isDown &&
+      !isExempt("old replica kept without capacity", isKept && findNodeFor(world, state) === undefined)
+    )
+      return `${at} is ${promise.phase}`;
     const labelsAndTaints = world.live.find(({ id }) => id === promise.node)?.agent?.promiseTableSummary()
       .attributes.labelsAndTaints;
     const isLeft = canOverlap(state.spec.template) && promise.phase === "running";

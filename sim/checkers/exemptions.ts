@@ -31,7 +31,9 @@ export const exemptions = {
   "merge during a further fault": { row: deployments, voidedBy: "a majority that loses its quorum too" },
   "merge without proof of the quorum": { row: deployments, voidedBy: "The exceptions to merges" },
   "no deletion that a machine misses for good": { row: deployments, voidedBy: "away for 9,500 deletions" },
-  "no absence of all directory nodes": { row: "Reads", voidedBy: "A minority's writes" },
+  "no absence of all directory nodes": { row: "Reads", voidedBy: "that a minority accepts" },
+  "old replica kept without capacity": { row: "Replicas", voidedBy: "A lack of capacity" },
+  "image of a run-once replica": { row: "Replicas", voidedBy: "A replica with `restart: never`" },
   "route of a paused agent": { row: "Routes", voidedBy: "An agent that is paused or down" },
   "run on both sides of a partition": { row: "Runs of jobs", voidedBy: "A partition" },
   "copy given up by a user": { row: volumes, voidedBy: "A command that abandons a copy" },
@@ -42,12 +44,8 @@ export const exemptions = {
   "no damage that leaves no evidence": { row: volumes, voidedBy: "Silent damage" },
   "no restore of a plain volume": { row: "Plain volumes", voidedBy: "or its restore" },
 
-  "failing replica kept by an update": { openFault: "an update without capacity keeps a crashing replica" },
   "conflict only in an agent's log": { openFault: "no command shows the conflict" },
-  "image of a run-once replica": { openFault: "a replica runs another image than its version pins" },
-  "image of an outdated replica": { openFault: "a replica runs another image than its version pins" },
   "leaderless with all entries": { openFault: "a cohort needs a recovery although no entry is lost" },
-  "unobserved creation": { openFault: "the checker misses short-lived states" },
   "unobserved deletion": { openFault: "the checker misses short-lived states" },
 } as const satisfies Record<string, Exemption>;
 

@@ -30,7 +30,7 @@ export function imageDifference(
       const own = `sha256:${layers[0]?.split("/").at(-1)}`;
       if (own === digest) continue;
       if (isExempt("image of a run-once replica", template.restart === "never")) continue;
-      if (!isExempt("image of an outdated replica", promise.templateHash !== state.templateHash))
+      if (!isExempt("old replica kept without capacity", promise.templateHash !== state.templateHash))
         return `V1: ${promise.id} of ${state.spec.name} runs ${own}, but its version pins ${digest}`;
     }
   return undefined;

@@ -73,6 +73,9 @@ export class WriteLedger {
   readonly #restored = new Set<string>();
   /** Violations by request ID. A storm knows only at its end which writes a restored disk has lost. */
   readonly #moved = new Map<string, string>();
+  /** The requests in the first state of a cohort, and the names with a deletion, on any disk. */
+  readonly #creations = new Set<string>();
+  readonly #deleted = new Set<string>();
   readonly logs: LogReader;
   readonly contents: ContentChecker;
   readonly failedWrites: FailedWriteChecker;
@@ -86,6 +89,10 @@ export class WriteLedger {
     this.#world = world;
     this.#beginnings = new CohortCreations(world);
     this.logs = new LogReader(world);
+    this.logs.listen({
+      begun: ({ requests }) => requests.keys().forEach((id) => this.#creations.add(id)),
+      logged: ({ after }) => void (after.status !== "active" && this.#deleted.add(after.spec.name)),
+    });
     this.contents = new ContentChecker(world, this.logs);
     this.failedWrites = new FailedWriteChecker(world, this.logs);
   }
@@ -244,11 +251,9 @@ export class WriteLedger {
     const { requestId, group, index = 0, epoch = 0 } = write;
     const matching = `${requestId} (${write.what}), acknowledged at ${write.respondedAt?.toFixed(0)} ms,`;
     if (group === undefined) {
-      // A write can be in no observed log if its cohort was deposed before the checker observed that cohort.
-      // Only the loser of two concurrent creations can be deposed so early.
-      const isTie = (activeCohort === undefined || activeCohort.epoch >= epoch) && index === 1;
-      if (!isExempt("unobserved creation", isTie && this.canTie))
-        this.violations.push(`X1: ${matching} is in no log`);
+      // The loser of two concurrent creations can be deposed before it has a member, so only disks have shown it.
+      const isTie = this.canTie && (activeCohort === undefined || activeCohort.epoch >= epoch) && index === 1;
+      if (!isTie || !this.#creations.has(requestId)) this.violations.push(`X1: ${matching} is in no log`);
       return;
     }
     const at =
@@ -362,8 +367,8 @@ export class WriteLedger {
 
   #mayBeDeleted(name: string, group: GroupId): boolean {
     if (this.#seen.get(group)?.state.status !== "active") return true;
-    // The checker may have missed the deletion: the cohort members that applied the deletion may not have
-    // been observed since, or the deleted lineage may no longer exist on any node.
+    // Across a partition, the deletion can be in the log of another cohort with that name.
+    if (this.canTie && this.#deleted.has(name)) return true;
     const wasRequested = [...this.#writes.values()].some((one) => one.name === name && one.what === "delete");
     return isExempt("unobserved deletion", this.canTie && wasRequested);
   }

@@ -486,7 +486,7 @@ class Storm {
     if (mixed !== undefined) problems.push(mixed);
     problems.push(...staleFiles(world, this.#ledger, deployments));
     const after = activity(world);
-    if (after !== before && !isExempt("failing replica kept by an update", this.#keepsFailingReplica()))
+    if (after !== before && !isExempt("old replica kept without capacity", this.#keepsFailingReplica()))
       problems.push(`state still changes after convergence:\n${changes(before, after)}`);
     problems.push(...quiet.violations(), ...viewProblems(world));
     this.#sleep?.checkIdle(world);

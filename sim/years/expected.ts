@@ -6,7 +6,7 @@ export const absent = "absent";
 export class Expected {
   /** The last value that the main side has acknowledged, or that an audit has found. */
   acknowledged = absent;
-  /** The writes that may take effect until the next audit: refused ones, and those of a side that is cut off. */
+  /** The writes that may take effect until the next audit: those with an unknown outcome, and those of a side that is cut off. */
   readonly #possible = new Set<string>();
   /** Whether the main side has deleted the object since the last audit. */
   #wasDeleted = false;

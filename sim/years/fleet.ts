@@ -134,7 +134,10 @@ export class Fleet implements AsyncDisposable {
       },
     );
     await this.world.until(() => response !== undefined, responseMs, 10);
-    return response ?? refused({ code: "unreachable", message: `${node.name} does not respond` });
+    return (
+      response ??
+      refused({ code: "unreachable", message: `${node.name} does not respond`, isOutcomeUnknown: true })
+    );
   }
 
   /** Repeats `check` until it finds no problem. Fails with a problem that lasts, and then returns false. */

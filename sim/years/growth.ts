@@ -1,4 +1,5 @@
 /** Checks that the nodes' tables level off. */
+import { directoryDefaults } from "../../src/core/directory/protocol.ts";
 import type { Fleet } from "./fleet.ts";
 
 /** The rows that a table may have beyond the most that it had in the first half of a run. */
@@ -36,12 +37,12 @@ export class TableGrowth {
 
   /** Checks the tables at the end of a run. */
   check(): void {
-    // No run reaches the production limit on tombstones.
-    const unreached = this.#fleet.evictsTombstones ? [] : ["directory"];
     for (const [table, rows] of rowsOf(this.#fleet)) {
       const before = this.#firstHalf.get(table) ?? 0;
       this.#fleet.world.trace(`table ${table}: ${before} rows, then ${rows}`);
-      if (rows > before + slackRows && !unreached.includes(table))
+      // The directory keeps tombstones up to its limit.
+      const isFilling = table === "directory" && !this.#fleet.evictsTombstones;
+      if (rows > before + (isFilling ? directoryDefaults.tombstonesMax : slackRows))
         this.#fleet.fail(`Y8: the table ${table} has grown from ${before} to ${rows} rows`);
     }
   }

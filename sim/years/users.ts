@@ -170,6 +170,7 @@ export class Users {
     fleet.world.trace(`user on ${node.name}: make ${subject.label} ${value}`);
     const response = await fleet.ask(node, value === absent ? kind.remove(key) : kind.write(key, value));
     fleet.world.trace(`user on ${node.name}: ${response.ok ? "done" : response.error.message}`);
+    if (!response.ok && response.error.isOutcomeUnknown !== true) return response;
     if (fleet.cutOff.includes(node)) expected.allowFromOtherSide(value);
     else if (response.ok) expected.acknowledge(value);
     else expected.allow(value);
