@@ -108,7 +108,7 @@ function storeProblems(reading: IngressReading | undefined): readonly IngressPro
   const own = reading !== undefined && "storeFault" in reading ? reading.storeFault : undefined;
   const fault = own ?? (isOrdered ? undefined : statuses.find(({ storeFault }) => storeFault)?.storeFault);
   if (fault === undefined) return [];
-  const command = `muster store recover ${ingressName} --lost-are-off`;
+  const command = "muster recover --lost-are-off";
   const usual =
     fault.code === "no-quorum"
       ? hint(

@@ -74,7 +74,7 @@ export function unwitnessedProblem(
   return {
     code: "no-quorum",
     message: `${formatCohortName(spec)} was not created: it ${isStore(spec) ? "may already exist" : "is exclusive, and may already be running"} on ${names.join(", ")}, which ${names.length === 1 ? "does" : "do"} not respond`,
-    ...advise`run the command again when the listed machines respond; if a machine is gone permanently: ${brieflyForEach("forget-node", names)}`,
+    ...advise`run the command again when the listed machines respond; if they are off: ${{ kind: "confirm-off" }}`,
   };
 }
 

@@ -13,7 +13,7 @@ import type {
   Survey,
 } from "../../core/bootstrap/recovery/protocol.ts";
 import { isUntouched } from "../../core/bootstrap/standing.ts";
-import type { GroupId } from "../../model/ids.ts";
+import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
@@ -52,7 +52,9 @@ export function fleetInputOf(
   { cohortMembers, directory }: HoldingsPorts,
   { alive, dead }: Members,
 ): FleetInput {
-  const fleet = { kind: "fleet", alive: alive.map(({ id }) => id), dead: dead.map(({ id }) => id) } as const;
+  const off = dead.filter(({ isOff, hasLeft, isForgotten }) => [isOff, hasLeft, isForgotten].includes(true));
+  const idsOf = (nodes: Members["dead"]): readonly NodeId[] => nodes.map(({ id }) => id);
+  const fleet = { kind: "fleet", alive: idsOf(alive), dead: idsOf(dead), off: idsOf(off) } as const;
   if (dead.length === 0) return { ...fleet, members: [], stored: [] };
   const members = cohortMembers
     .all()

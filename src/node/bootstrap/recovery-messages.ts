@@ -17,6 +17,7 @@ import { nodeNameOf, type FleetView, mayRespond } from "../cohorts/views/deploym
 import { formatCohortName, isStore, recoveryLoss, storeKeyOf, storeName } from "../../model/storage/store.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { documentNameField } from "../../model/storage/document-cohort.ts";
+import { exclusiveRecoveryOf } from "../cohorts/routing/no-leader.ts";
 import { formatCopyTime } from "../../format/copies-status.ts";
 
 export interface NamingPorts {
@@ -57,7 +58,7 @@ export function refusalProblem(
       return {
         code: "conflict",
         message: `${name} is exclusive, and may still be running on unreachable machines: ${deadVoters(ports, record).join(", ")}${copiesWarning(ports, record)}`,
-        ...advise`make sure that these machines are off, then: ${{ kind: "recover-exclusive", deployment: name }}`,
+        ...advise`make sure that these machines are off, then: ${exclusiveRecoveryOf(record)}`,
       };
     case "failed":
       return withUnknownOutcome({

@@ -16,11 +16,12 @@ import type {
 } from "../../core/bootstrap/recovery/protocol.ts";
 import { isUntouched } from "../../core/bootstrap/standing.ts";
 import { unreachable } from "../../model/assert.ts";
-import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
+import { bootstrapIndex, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
-import { refused, type Outcome } from "../../model/outcome.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { CohortRef } from "../../model/cohort/promise.ts";
+import { pause } from "../../ports/clock.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { serveWitnesses } from "./witnesses.ts";
@@ -41,6 +42,9 @@ export type RecoveryPorts = RecoveryQueryPorts &
   Omit<ForeignTombstonePorts, "recovery">;
 
 type Recovered = Outcome<WriteResponse, Problem>;
+
+const firstAttemptsMs = 8_000;
+const pollMs = 50;
 
 export class Recovery {
   readonly #ports: RecoveryPorts;
@@ -126,6 +130,14 @@ export class Recovery {
     });
   }
 
+  /** Waits, for a limited time, until each automatic recovery that is due has been tried. */
+  async awaitFirstAttempts(): Promise<void> {
+    const { clock } = this.#ports;
+    const end = clock.now() + firstAttemptsMs;
+    this.fleetChanged(this.#ports.fleet());
+    while (this.#machine.hasUntried && clock.now() < end && !this.#isClosed) await pause(clock, pollMs);
+  }
+
   #feed(input: RecoveryInput): void {
     const { clock } = this.#ports;
     if (this.#isClosed) return;
@@ -157,6 +169,8 @@ export class Recovery {
       case "may-lead":
         return reply(this.#elected, effect.request, effect.mayLead);
       case "refuse": {
+        const done = effect.refusal.kind === "led" ? this.#recoveredFromOff(effect.record) : undefined;
+        if (done !== undefined) return reply(this.#userRequests, effect.request, ok(done));
         const refusal = locatedView(this.#ports, effect.record.voters).then((view) =>
           refused(refusalProblem({ ...this.#ports, view }, effect)),
         );
@@ -169,6 +183,22 @@ export class Recovery {
       default:
         return unreachable(effect);
     }
+  }
+
+  /** Returns the response to a request for a recovery that the confirmation has already caused. */
+  #recoveredFromOff({ deployment, epoch, ancestry, declaration }: CohortRecord): WriteResponse | undefined {
+    const { voters = [] } = ancestry?.line.at(-1) ?? {};
+    if (declaration === undefined || !voters.some(this.#ports.discovery.isOff)) return undefined;
+    const { templateHash, spec } = declaration;
+    return {
+      deployment,
+      templateHash,
+      desired: spec.replicas,
+      changed: false,
+      epoch,
+      index: bootstrapIndex,
+      notes: [],
+    };
   }
 
   #survey(): void {

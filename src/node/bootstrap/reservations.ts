@@ -10,11 +10,13 @@ import { deploymentOf, type DeploymentId } from "../../model/ids.ts";
 import { reservationSchema } from "../../wire/membership/witnesses.ts";
 import { pollVoters, type PollPorts } from "../cohorts/routing/poll-voters.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { WitnessList } from "../fleet/witnesses/witness-list.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-record.ts";
 
 export interface ReservationsPorts extends PersistedRecordPorts, PollPorts {
   readonly directory: Pick<Directory, "cohortRecordOf">;
+  readonly discovery: Pick<Discovery, "isOff">;
   readonly witnessList: Pick<WitnessList, "isGone">;
 }
 
@@ -59,12 +61,12 @@ export class Reservations {
 
   /** Asks the directory what has become of a reservation's cohort, and then the cohort's voters. Never rejects. */
   async statusOf(reservation: Reservation): Promise<ReservationStatus> {
-    const { directory, witnessList } = this.#ports;
+    const { directory, discovery, witnessList } = this.#ports;
     const record = await directory.cohortRecordOf(deploymentOf(reservation.group)).catch(() => undefined);
     const status = statusByRecord(reservation, record);
     if (status !== undefined) return status;
     const responses = await pollVoters(this.#ports, { cohort: reservation });
-    return statusByVoters(reservation, responses, (id) => witnessList.isGone(id));
+    return statusByVoters(reservation, responses, (id) => witnessList.isGone(id) || discovery.isOff(id));
   }
 
   #scheduleScan(): void {

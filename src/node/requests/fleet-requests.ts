@@ -61,6 +61,7 @@ import type { WitnessList } from "../fleet/witnesses/witness-list.ts";
 import { censusOf } from "../../model/fleet/census.ts";
 import { servePlacement, type PlacementReportsPorts } from "./placement-reports.ts";
 import { confirmOff } from "../fleet/lost-nodes/confirm-off.ts";
+import type { Recovery } from "../bootstrap/recovery.ts";
 import type { OffNodes } from "../fleet/lost-nodes/off-nodes.ts";
 import { probeReach } from "../fleet/lost-nodes/probe-reach.ts";
 import type { Reach } from "../fleet/lost-nodes/reach.ts";
@@ -87,6 +88,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly witnessList: WitnessList;
   readonly offNodes: OffNodes;
   readonly reach: () => Reach;
+  readonly recovery: Pick<Recovery, "awaitFirstAttempts">;
   readonly discovery: Discovery;
   readonly peers: Peers;
   readonly clock: Clock;
@@ -154,7 +156,12 @@ export class FleetRequests implements FleetApi {
     return this.#forgottenNodes.forget(node, options);
   }
 
-  readonly confirmOff: FleetApi["confirmOff"] = (client) => confirmOff(this.#ports, client);
+  /** Responds after the recoveries that the confirmation allows, so that the next request finds leaders. */
+  readonly confirmOff: FleetApi["confirmOff"] = async (client) => {
+    const confirmed = await confirmOff(this.#ports, client);
+    if (confirmed.ok) await this.#ports.recovery.awaitFirstAttempts();
+    return confirmed;
+  };
 
   readonly reach: FleetApi["reach"] = () => probeReach(this.#ports);
 
@@ -166,7 +173,7 @@ export class FleetRequests implements FleetApi {
   isInMinority(): boolean {
     const { discovery, membership, witnessList } = this.#ports;
     if (membership.isSearching || membership.newcomer.isCutOff || discovery.isIsolated) return true;
-    const members = discovery.sample().filter(({ status }) => status !== "left");
+    const members = discovery.sample().filter(({ id, status }) => status !== "left" && !discovery.isOff(id));
     const alive = members.filter(({ status }) => status === "alive");
     return 2 * alive.length <= members.length + witnessList.dropped().length;
   }

@@ -1,5 +1,5 @@
 /** User-facing errors of stores. */
-import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { withUnknownOutcome, type Problem } from "../../model/problems/problem.ts";
 import {
@@ -12,7 +12,7 @@ import {
   type StoreKey,
 } from "../../model/storage/store.ts";
 import type { RouteFailure } from "../cohorts/routing/leader-route.ts";
-import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
+import { areLostVotersOff, nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 
 export function noStore(store: StoreKey): Problem {
   return {
@@ -38,7 +38,7 @@ export function unknownStore(store: StoreKey, silent: readonly string[]): Proble
   return {
     code: "no-quorum",
     message: `cannot determine whether the store ${storeName(store)} exists: the nodes that would know cannot be reached (${silent.join(", ")})`,
-    ...advise`retry from another node, or when the listed nodes respond; if a node is gone permanently: ${brieflyForEach("forget-node", silent)}`,
+    ...advise`retry from another node, or when the listed nodes respond; if they are off: ${{ kind: "confirm-off" }}`,
   };
 }
 
@@ -99,9 +99,11 @@ export function noResponseProblem(
   const voters = record.voters.map(
     (id) => `${nodeNameOf(view, id)} is ${view.member(id)?.status ?? "unknown"}`,
   );
+  // With the confirmation, a store still waits if it has no copy, or if automatic recovery is off.
+  const isConfirmed = areLostVotersOff(view, record.voters);
   return marked({
     code: "no-quorum",
     message: `the store ${store} has no quorum: too few of its Raft voters respond (${voters.join(", ")})`,
-    ...advise`bring a voter back; or make sure that the unreachable voters are powered off, then give up ${recoveryLoss(record)}: ${{ kind: "recover-store", store }}`,
+    ...advise`bring a voter back; or make sure that the unreachable voters are powered off, then give up ${recoveryLoss(record)}: ${isConfirmed ? { kind: "recover-store", store } : { kind: "confirm-off" }}`,
   });
 }

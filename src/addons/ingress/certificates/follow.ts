@@ -77,7 +77,7 @@ function noQuorumFault(store: StoreKey): StoreFault {
   return {
     code: "no-quorum",
     message: `certificates cannot be issued or renewed while the store ${name} has no quorum`,
-    next: `restart the store's nodes, or make sure that the lost nodes are powered off and run muster store recover ${name} --lost-are-off`,
+    next: "restart the store's nodes, or make sure that the lost nodes are powered off and run muster recover --lost-are-off",
   };
 }
 

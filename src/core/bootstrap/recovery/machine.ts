@@ -48,6 +48,11 @@ export class RecoveryMachine implements Machine<RecoveryInput, RecoveryEffect> {
     return first === Infinity ? undefined : first;
   }
 
+  /** Whether an automatic recovery is due, and its first attempt has not ended. */
+  get hasUntried(): boolean {
+    return this.#quorumRecovery.hasUntried;
+  }
+
   #handle(input: RecoveryInput): void {
     switch (input.kind) {
       case "start":

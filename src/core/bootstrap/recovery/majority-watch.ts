@@ -5,6 +5,7 @@
  * - A2: A death counts at once only if this agent has seen the node alive since starting. The first node to
  *   boot after a power outage sees no peers, and so waits for minutes.
  * - A3: Recovery starts only after the configured delay has passed since the death that broke the quorum.
+ *   Neither A2 nor A3 applies to a node that is known to be off.
  * - A4: Nodes start one after another, Raft members before directory nodes, so that one node has usually
  *   finished before the next one starts.
  */
@@ -28,6 +29,7 @@ export type MajorityInput =
       readonly kind: "fleet";
       readonly alive: readonly NodeId[];
       readonly dead: readonly NodeId[];
+      readonly off?: readonly NodeId[];
       /** All cohorts that have state on this node and at least one dead voter. */
       readonly cohorts: readonly WatchedCohort[];
     }
@@ -65,6 +67,8 @@ interface Due {
   readonly cohort: WatchedCohort;
   at: Instant;
   isTrying: boolean;
+  /** Whether an attempt has ended since another node became known to be off. */
+  wasTried: boolean;
 }
 
 export class MajorityWatch implements Machine<MajorityInput, RecoverEffect> {
@@ -75,6 +79,7 @@ export class MajorityWatch implements Machine<MajorityInput, RecoverEffect> {
   readonly #diedAt = new Map<NodeId, Instant>();
   readonly #due = new Map<GroupId, Due>();
   #dead: ReadonlySet<NodeId> = new Set();
+  #off: ReadonlySet<NodeId> = new Set();
 
   constructor(self: NodeId, options: MajorityOptions, now: Instant) {
     this.#self = self;
@@ -86,7 +91,8 @@ export class MajorityWatch implements Machine<MajorityInput, RecoverEffect> {
     if (input.kind === "fleet") this.#updateFleet(input, now);
     else if (input.kind === "tried") {
       const due = this.#due.get(input.group);
-      if (due !== undefined) Object.assign(due, { isTrying: false, at: now + this.#options.retryMs });
+      if (due !== undefined)
+        Object.assign(due, { isTrying: false, wasTried: true, at: now + this.#options.retryMs });
     }
     const effects: RecoverEffect[] = [];
     for (const due of this.#due.values()) {
@@ -103,8 +109,13 @@ export class MajorityWatch implements Machine<MajorityInput, RecoverEffect> {
     return waiting.length === 0 ? undefined : Math.min(...waiting);
   }
 
+  /** Whether a cohort without a quorum still waits for an attempt to end. */
+  get hasUntried(): boolean {
+    return this.#due.values().some(({ wasTried }) => !wasTried);
+  }
+
   #updateFleet(
-    { alive, dead, cohorts }: Extract<MajorityInput, { readonly kind: "fleet" }>,
+    { alive, dead, off = [], cohorts }: Extract<MajorityInput, { readonly kind: "fleet" }>,
     now: Instant,
   ): void {
     for (const node of alive) {
@@ -113,6 +124,9 @@ export class MajorityWatch implements Machine<MajorityInput, RecoverEffect> {
     }
     this.#dead = new Set(dead);
     for (const node of dead) if (!this.#diedAt.has(node)) this.#diedAt.set(node, this.#diedFor(node, now));
+    const newlyOff = off.filter((node) => !this.#off.has(node));
+    this.#off = new Set(off);
+    for (const node of newlyOff) this.#diedAt.set(node, now - this.#options.waitMs);
     // After `unseenMs`, every death counts at once.
     if (now >= this.#startedAt + this.#options.unseenMs) this.#seenAlive.clear();
     keepNewest(this.#diedAt, droppedDeathsMax, (node) => this.#dead.has(node));
@@ -123,8 +137,14 @@ export class MajorityWatch implements Machine<MajorityInput, RecoverEffect> {
       lost.add(cohort.group);
       const known = this.#due.get(cohort.group);
       const isTrying = known?.isTrying ?? false;
-      // Keep the retry time of a failed attempt.
-      this.#due.set(cohort.group, { cohort, at: Math.max(at, known?.at ?? at), isTrying });
+      // Keep the retry time of a failed attempt, unless the attempt may now succeed.
+      const kept = newlyOff.length > 0 ? undefined : known;
+      this.#due.set(cohort.group, {
+        cohort,
+        at: Math.max(at, kept?.at ?? at),
+        isTrying,
+        wasTried: kept?.wasTried ?? false,
+      });
     }
     for (const group of this.#due.keys()) if (!lost.has(group)) this.#due.delete(group);
   }

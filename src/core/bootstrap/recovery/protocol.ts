@@ -207,6 +207,8 @@ export interface FleetInput {
   readonly kind: "fleet";
   readonly alive: readonly NodeId[];
   readonly dead: readonly NodeId[];
+  /** The dead nodes that have left, were forgotten, or are confirmed to be off. */
+  readonly off?: readonly NodeId[];
   /**
    * This node's Raft members of deployments that are not deleted. `members` and `stored` may be empty while
    * no node is dead.

@@ -7,8 +7,8 @@
  *   be the isolated one.
  * - A6: Every live node must respond, including nodes that came up during the attempt. A node that has lost
  *   state that it acknowledged has no say.
- * - A8: An exclusive deployment is recovered only at a user's request, because a node that seems dead may
- *   still run it.
+ * - A8: A node that seems dead may still run an exclusive deployment or a store. These are recovered only if all
+ *   lost nodes are known to be off, or if a user accepts that risk.
  * - A9: If the cohort has no leader, voters that have lost its state count as dead.
  * - A10: If the cohort has no leader during a voter change, losing the majority of either the old or the new
  *   voters counts as quorum loss.
@@ -22,6 +22,7 @@ import {
 } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { expiryWaitMs } from "../../../model/cohort/lease.ts";
+import { keepNewest } from "../../../model/keep-newest.ts";
 import { isStore } from "../../../model/storage/store.ts";
 import type { Instant } from "../../machine.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
@@ -67,6 +68,8 @@ type Gathered =
   | "unanswered"
   | "nothing-left";
 
+const refusalsMax = 256;
+
 export class QuorumRecovery {
   readonly #context: RecoveryContext;
   readonly #self: NodeId;
@@ -77,10 +80,14 @@ export class QuorumRecovery {
    * every few seconds.
    */
   readonly #logged = new Set<GroupId>();
+  /** The last logged refusal of each cohort's recovery. */
+  readonly #refusals = new Map<GroupId, string>();
   /** Cohorts with an A9 attempt in progress. */
   readonly #trying = new Set<GroupId>();
   #isLinked = true;
   #hasDeadNodes = false;
+  /** The dead nodes if all of them are known to be off, and otherwise empty. */
+  #off: ReadonlySet<NodeId> = new Set();
 
   constructor(
     context: RecoveryContext,
@@ -97,16 +104,22 @@ export class QuorumRecovery {
     return this.#watch?.deadline();
   }
 
+  get hasUntried(): boolean {
+    return this.#watch?.hasUntried === true;
+  }
+
   tick(): void {
     this.#stepWatch({ kind: "timeout" });
   }
 
   fleetChanged(fleet: FleetInput): void {
-    this.#hasDeadNodes = fleet.dead.length > 0;
+    const { alive, dead, off = [] } = fleet;
+    this.#hasDeadNodes = dead.length > 0;
+    this.#off = new Set(off.length === dead.length ? off : []);
     const cohorts = watchedCohorts(fleet);
     for (const logged of this.#logged)
       if (!cohorts.some(({ group }) => group === logged)) this.#logged.delete(logged);
-    this.#stepWatch({ kind: "fleet", alive: fleet.alive, dead: fleet.dead, cohorts });
+    this.#stepWatch({ kind: "fleet", alive, dead, off, cohorts });
   }
 
   /**
@@ -135,7 +148,8 @@ export class QuorumRecovery {
       if (typeof gathered === "string") refuse({ kind: gathered });
       // An exclusive deployment may still run on the unreachable nodes, so the user must accept that risk
       // (rule A8).
-      else if (gathered.isExclusive && !mayRunTwice) refuse({ kind: "exclusive" });
+      else if (gathered.isExclusive && !mayRunTwice && !this.#areLostOff(gathered))
+        refuse({ kind: "exclusive" });
       else send({ kind: "found-anew", left: gathered.left, request }, () => undefined);
     };
     send({ kind: "poll", cohort: record }, (_here, { responses }) =>
@@ -160,7 +174,8 @@ export class QuorumRecovery {
     send({ kind: "check-link" }, (_here, { isLinked }) => {
       if (this.#isLinked && !isLinked) this.#context.emitEvent({ kind: "unlinked" });
       this.#isLinked = isLinked;
-      if (isLinked) this.#lookUp({ deployment, group, contest, send, isForgotten, end });
+      if (isLinked || this.#off.size > 0)
+        this.#lookUp({ deployment, group, contest, send, isForgotten, end });
       else end();
     });
   }
@@ -224,25 +239,33 @@ export class QuorumRecovery {
     return !this.#hasDeadNodes || (newest !== undefined && !responses.includes("unknown-group"));
   }
 
-  #recover(
-    attempt: Attempt,
-    { left, isExclusive, leaseMs }: Exclude<Gathered, string>,
-    hasEnded: boolean,
-  ): void {
+  /** A8: returns true if every voter has responded or is known to be off, and no other node is silent. */
+  #areLostOff({ left, candidates = left.voters }: Exclude<Gathered, string>): boolean {
+    const responded = new Set(left.remains.map(({ node }) => node));
+    return this.#off.size > 0 && candidates.every((node) => responded.has(node) || this.#off.has(node));
+  }
+
+  #recover(attempt: Attempt, gathered: Exclude<Gathered, string>, hasEnded: boolean): void {
     const { send, end } = attempt;
+    const { left, isExclusive, leaseMs } = gathered;
     const { record } = left;
     if (!hasEnded && this.#watch === undefined) return end();
-    // Only a user may recover an exclusive deployment that may still run (rule A8).
-    if (!hasEnded && isExclusive) {
+    // Only a user may give up all values of a store.
+    const isOff = this.#areLostOff(gathered) && (left.newest !== undefined || !isStore(record));
+    if (!hasEnded && isExclusive && !isOff) {
       this.#logOnce("exclusive-waits", record);
       return end();
     }
     // The lost entries may have leased other replicas. A store's new leader waits for its locks itself.
-    if (isExclusive && !isStore(record) && attempt.hasWaited !== true)
+    if (isExclusive && hasEnded && !isStore(record) && attempt.hasWaited !== true)
       return this.#context.after(expiryWaitMs(leaseMs), () => this.#lookUp({ ...attempt, hasWaited: true }));
     const hold = attempt.contest?.hold;
     send({ kind: "found-anew", left: { ...left, hold }, request: undefined }, (_here, { refusal }) => {
-      if (refusal !== undefined) this.#context.emitEvent({ kind: "not-founded", record, reason: refusal });
+      // A replicated volume may wait for a user for days.
+      if (refusal !== undefined && this.#refusals.get(record.group) !== refusal) {
+        keepNewest(this.#refusals.set(record.group, refusal), refusalsMax, () => false);
+        this.#context.emitEvent({ kind: "not-founded", record, reason: refusal });
+      }
       end();
     });
   }

@@ -1,5 +1,6 @@
 /** Errors and fallback views for a cohort whose leader does not respond. */
 import { advise, briefly } from "../../../model/problems/advice-text.ts";
+import type { Advice } from "../../../model/problems/advice.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { shortId, type NodeId } from "../../../model/ids.ts";
 import { withUnknownOutcome, type Problem } from "../../../model/problems/problem.ts";
@@ -7,7 +8,7 @@ import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { UnknownDeployment } from "../../../model/deployment/listed-deployment.ts";
 import type { RouteFailure } from "./leader-route.ts";
-import { nodeNameOf, type FleetView } from "../views/deployment-views.ts";
+import { areLostVotersOff, nodeNameOf, type FleetView } from "../views/deployment-views.ts";
 
 /**
  * Returns a view built from the cohort record alone, for a deployment whose cohort members do not respond.
@@ -39,8 +40,8 @@ export function noLeaderProblem(
 ): Problem {
   const deployment = deploymentName(record);
   const recover =
-    record.declaration?.spec.guarantee === "exclusive"
-      ? advise`power off the lost machines and run ${{ kind: "recover-exclusive", deployment }}`
+    record.declaration?.spec.guarantee === "exclusive" && !areLostVotersOff(view, record.voters)
+      ? advise`power off the lost machines and run ${exclusiveRecoveryOf(record)}`
       : advise`recover from the remaining members: ${{ kind: "recover", deployment }}`;
   const mayBeDone = failure?.mayBeDone === true;
   const marked = (problem: Problem): Problem => (mayBeDone ? withUnknownOutcome(problem) : problem);
@@ -67,6 +68,13 @@ export function noLeaderProblem(
       ? advise`bring a voter back, or ${recover}; ${mayBeDone ? check : "existing replicas keep running"}`
       : advise`${mayBeDone ? check : "try again in a moment"}`),
   });
+}
+
+/** Returns the command that recovers an exclusive deployment. The confirmation alone gives up no volume's writes. */
+export function exclusiveRecoveryOf(record: CohortRecord): Advice {
+  return record.declaration?.spec.template.copies === undefined
+    ? { kind: "confirm-off" }
+    : { kind: "recover-exclusive", deployment: deploymentName(record) };
 }
 
 function formatVoters(record: CohortRecord, view: FleetView): string {

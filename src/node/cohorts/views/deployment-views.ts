@@ -65,6 +65,7 @@ import { isTiedToData, unmountedPaths } from "../../../model/storage/replica-dat
 export interface FleetView {
   readonly fleetPrefix: string;
   member(id: NodeId): MemberRecord | undefined;
+  readonly isOff?: (id: NodeId) => boolean;
 }
 
 /**
@@ -73,6 +74,11 @@ export interface FleetView {
 export function mayRespond(fleet: Pick<FleetView, "member">, id: NodeId): boolean {
   const status = fleet.member(id)?.status;
   return status === "alive" || status === "suspect";
+}
+
+/** Returns whether each voter may respond or is confirmed to be off, so that no confirmation is missing. */
+export function areLostVotersOff(fleet: FleetView, voters: readonly NodeId[]): boolean {
+  return voters.every((id) => mayRespond(fleet, id) || fleet.isOff?.(id) === true);
 }
 
 export function nodeNameOf(fleet: FleetView, id: NodeId): string {

@@ -21,7 +21,12 @@ export async function locatedView(
     results.flatMap((one) => (one.kind === "found" ? [[one.member.id, one.member]] : [])),
   );
   const failed = unknown.filter((_id, at) => results[at]?.kind === "failed");
-  return { ...view, failed, member: (id) => view.member(id) ?? withEffectiveStatus(found.get(id), "") };
+  return {
+    ...view,
+    failed,
+    isOff: discovery.isOff,
+    member: (id) => view.member(id) ?? withEffectiveStatus(found.get(id), ""),
+  };
 }
 
 /** Like `locatedView`, but rejects with ProblemError if a lookup fails. */

@@ -268,7 +268,8 @@ export class VolumeLocations {
   async #seesMajority(volume: SharedVolume): Promise<boolean> {
     const { discovery } = this.#ports;
     const count = discovery.isPartial ? directoryDefaults.directoryNodes : Infinity;
-    const fleet = (await discovery.nearest(refOf(volume).key, count)) ?? [];
+    const nearest = (await discovery.nearest(refOf(volume).key, count)) ?? [];
+    const fleet = nearest.filter(({ id }) => !discovery.isOff(id));
     const isMajority = fleet.filter(({ status }) => status === "alive").length * 2 > fleet.length;
     // The member list drops the other side of a long partition, and the witness lists do not.
     return isMajority && hasQuorum(this.#ports, refOf(volume).key);

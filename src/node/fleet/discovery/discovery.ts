@@ -46,6 +46,8 @@ export interface Discovery {
   readonly isPartial: boolean;
   /** True while this node reaches so little of a large fleet that it must not recover deployments. */
   readonly isIsolated: boolean;
+  /** Returns whether an operator has confirmed that the machine is off. `OffNodes` sets this function. */
+  isOff: (id: NodeId) => boolean;
 
   /** Returns a member without any network call. With a partial view, undefined proves nothing. */
   known(id: NodeId): MemberRecord | undefined;

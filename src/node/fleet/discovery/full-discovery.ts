@@ -18,6 +18,7 @@ export interface FullDiscoveryPorts {
 export class FullDiscovery implements Discovery {
   readonly isPartial = false;
   readonly isIsolated = false;
+  isOff: Discovery["isOff"] = () => false;
   readonly #ports: FullDiscoveryPorts;
   readonly #served = new Map<string, (response: unknown) => boolean>();
 

@@ -28,6 +28,7 @@ type Served = Method<v.GenericSchema, v.GenericSchema> & { readonly isRow: (resp
 
 export class PartialDiscovery implements Discovery {
   readonly isPartial = true;
+  isOff: Discovery["isOff"] = () => false;
   readonly routing: Routing;
   readonly #ports: PartialDiscoveryPorts;
   readonly #served = new Map<string, Served>();

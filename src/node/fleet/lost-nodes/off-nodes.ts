@@ -15,7 +15,7 @@ import type { Membership } from "../membership/membership.ts";
 
 export interface OffNodesPorts extends PersistedRecordPorts {
   readonly peers: Peers;
-  readonly discovery: Pick<Discovery, "query" | "sample" | "serve">;
+  readonly discovery: Pick<Discovery, "isOff" | "query" | "sample" | "serve">;
   readonly membership: Pick<Membership, "isSettled" | "listen" | "record">;
   readonly keyring: Pick<Keyring, "isForgotten">;
 }
@@ -46,6 +46,7 @@ export class OffNodes {
     this.#ports = ports;
     const subject = "confirmation that lost machines are off";
     this.#record = new PersistedRecord(ports, { key: "off-nodes", schema: confirmationSchema, subject });
+    ports.discovery.isOff = (id) => this.has(id);
     ports.discovery.serve(methods.offNodes, ({ newer }) => newer !== undefined);
     ports.peers.handle(methods.offNodes, async (_from, theirs) => {
       await this.#adopt(theirs);

@@ -168,9 +168,13 @@ export class ForgottenNodes {
     const alive = staying.filter(({ status }) => status === "alive");
     const away = staying.filter(({ status }) => status !== "alive").map(({ name }) => name);
     const partial = this.#partial;
-    const listed = partial ? await partial.count() : { up: alive.length, staying: staying.length, away };
+    const isOff = ({ id }: { readonly id: NodeId }): boolean => this.#ports.discovery.isOff(id);
+    const all = partial ? await partial.count() : { up: alive.length, staying: staying.length, away };
+    const listed = { ...all, staying: Math.max(all.up, all.staying - staying.filter(isOff).length) };
     // The member list and the census drop the other side of a long partition, and the witness lists do not.
-    const lost = absent.filter(({ id }) => id !== forgotten.id && !alive.some((one) => one.id === id));
+    const lost = absent.filter(
+      (one) => one.id !== forgotten.id && !isOff(one) && !alive.some(({ id }) => id === one.id),
+    );
     const isLonger = listed.up + lost.length > listed.staying;
     const count = isLonger
       ? { up: listed.up, staying: listed.up + lost.length, away: lost.map(({ name }) => name).toSorted() }
@@ -404,7 +408,7 @@ function minorityProblem({ up, staying, away }: Awaited<ReturnType<PartialRotati
   return {
     code: "no-quorum",
     message: `only ${up} of the ${staying} remaining machines are up, and changing the fleet's keys needs a majority: ${away.join(", ") || "the others"} may be running in another network partition, and would have to rejoin the fleet if both partitions changed the keys`,
-    next: "start the machines that are down, or add --force if all of those machines are permanently gone",
+    next: "start the machines that are down, or add --lost-are-off if all of them are powered off",
   };
 }
 

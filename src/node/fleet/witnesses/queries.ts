@@ -48,11 +48,11 @@ export async function checkQuorum(
   const members = survey.listed().filter(({ state }) => state === "member");
   await survey.ask(around(members).filter((id) => !dead.has(id)));
   const assumed = witnessList.assumed(known);
-  if (missingFor(survey.result(assumed), key) !== undefined)
+  if (missingFor(survey.result(assumed, discovery.isOff), key) !== undefined)
     await survey.ask(
       survey.listed().flatMap(({ id, state }) => (state === "member" || dead.has(id) ? [] : id)),
     );
-  const result = survey.result(assumed);
+  const result = survey.result(assumed, discovery.isOff);
   const listed = listedBy(result, quorumFor(result, key));
   return { responses: survey.responses, missing: missingFor(result, key), listed };
 }

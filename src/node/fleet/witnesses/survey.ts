@@ -48,12 +48,12 @@ export class WitnessSurvey {
     return [...this.result([]).values()].flatMap(({ list }) => list);
   }
 
-  /** `assumed` stands for the list of a node that sent none. */
-  result(assumed: readonly Witness[]): Survey {
+  /** `assumed` stands for the list of a node that sent none. Machines that pass `isOff` are left out. */
+  result(assumed: readonly Witness[], isOff: (id: NodeId) => boolean = () => false): Survey {
     return new Map(
       [...this.responses].flatMap(([node, response]) => {
         if (response === undefined) return [];
-        const list = (response.witnesses ?? assumed).filter(({ id }) => !this.#isForgotten(id));
+        const list = (response.witnesses ?? assumed).filter(({ id }) => !this.#isForgotten(id) && !isOff(id));
         return [[node, { isNew: response.isNew === true, list }]];
       }),
     );

@@ -27,7 +27,7 @@ import { WitnessSurvey } from "./survey.ts";
 
 export interface WitnessListPorts extends PersistedRecordPorts {
   readonly peers: Peers;
-  readonly discovery: Pick<Discovery, "isPartial" | "sample">;
+  readonly discovery: Pick<Discovery, "isOff" | "isPartial" | "sample">;
   readonly membership: Pick<Membership, "isSettled" | "knownNodes" | "listen" | "newcomer" | "record">;
   readonly keyring: Pick<Keyring, "isForgotten" | "listen">;
 }
@@ -97,10 +97,11 @@ export class WitnessList {
     return (this.stored() ?? []).filter(({ id }) => this.#deadSince.has(id));
   }
 
-  /** Returns the listed machines that the member list has dropped. */
+  /** Returns the listed machines that the member list has dropped, unless they are confirmed to be off. */
   dropped(): readonly Witness[] {
-    const known = new Set(this.#ports.discovery.sample().map(({ id }) => id));
-    return this.absent().filter(({ id }) => !known.has(id));
+    const { discovery } = this.#ports;
+    const known = new Set(discovery.sample().map(({ id }) => id));
+    return this.absent().filter(({ id }) => !known.has(id) && !discovery.isOff(id));
   }
 
   /** Returns this node's list plus `members`, which stands for the list of a node that has none. */
@@ -183,7 +184,7 @@ export class WitnessList {
     let isAdmitted = false;
     if (mustSurvey || (isWaiting() && membership.isSettled && clock.now() >= this.#surveyAt)) {
       const survey = await this.#surveyNeighbours(list, members);
-      isAdmitted = mayAdmit(survey.result(this.assumed(members)), owner.id);
+      isAdmitted = mayAdmit(survey.result(this.assumed(members), discovery.isOff), owner.id);
       const result = survey.result(list);
       if (this.#stored !== undefined) list = afterSurvey(owner, list, result, dead);
       for (const { id } of list)

@@ -3,7 +3,7 @@ import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { lookUp, missingDirectoryNodes, witnessesOf, type LookUpPorts } from "./look-up.ts";
-import { advise, brieflyForEach } from "../../../model/problems/advice-text.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
 import type { WitnessList } from "../../fleet/witnesses/witness-list.ts";
 import type { IndexCheck } from "../../fleet/directory/read-result.ts";
 
@@ -11,7 +11,7 @@ import type { IndexCheck } from "../../fleet/directory/read-result.ts";
 export function indexCheck({ discovery }: LookUpPorts): IndexCheck {
   return (key, read) => {
     const witnesses = witnessesOf(discovery, key, read);
-    if (!witnesses.some(({ id }) => read.respondents.includes(id)))
+    if (witnesses.length > 0 && !witnesses.some(({ id }) => read.respondents.includes(id)))
       throw incompleteList(witnesses.map(({ name }) => name).toSorted());
   };
 }
@@ -34,6 +34,6 @@ function incompleteList(silent: readonly string[]): ProblemError {
   return new ProblemError({
     code: "no-quorum",
     message: `cannot get a complete list of documents and deployments: the directory nodes ${silent.join(", ")} cannot be reached`,
-    ...advise`retry when the listed nodes respond; if a node is gone permanently: ${brieflyForEach("forget-node", silent)}`,
+    ...advise`retry when the listed nodes respond; if they are off: ${{ kind: "confirm-off" }}`,
   });
 }

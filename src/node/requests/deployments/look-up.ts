@@ -7,7 +7,7 @@ import type { DeploymentKey } from "../../../api/deployments.ts";
 import { requestsToInherit } from "../../../core/cohort/lineages/inherited-requests.ts";
 import { nearestIds } from "../../../core/directory/nearest-nodes.ts";
 import { directoryDefaults } from "../../../core/directory/protocol.ts";
-import { advise, brieflyForEach } from "../../../model/problems/advice-text.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
 import { compareCohortRecords, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -27,7 +27,7 @@ export interface LookUpPorts {
   readonly ancestors: Pick<Ancestors, "withQuorum">;
   readonly cohortMembers: Pick<CohortMembers, "of" | "createdOf">;
   readonly directory: Pick<Directory, "lookUp">;
-  readonly discovery: Pick<Discovery, "sample" | "isPartial">;
+  readonly discovery: Pick<Discovery, "sample" | "isOff" | "isPartial">;
 }
 
 /** Returns the record of the cohort that serves a deployment. As a partition heals, that is the side with the quorum. */
@@ -74,14 +74,14 @@ export async function liveRecord(
   return record?.deleted === false ? ok(record) : refused(await confirmedAbsence(ports, key, lookedUp));
 }
 
-/** Returns the nodes that would store the record if all machines were up. */
+/** Returns the nodes that would store the record if all machines were up, except those confirmed to be off. */
 export function witnessesOf(
   discovery: LookUpPorts["discovery"],
   recordKey: string,
   { witnesses }: Witnessed,
 ): readonly MemberRecord[] {
-  if (witnesses !== undefined) return witnesses;
-  const members = discovery.sample().filter(({ status }) => status !== "left");
+  if (witnesses !== undefined) return witnesses.filter(({ id }) => !discovery.isOff(id));
+  const members = discovery.sample().filter(({ id, status }) => status !== "left" && !discovery.isOff(id));
   const ids = members.map(({ id }) => id).toSorted();
   const nearest = nearestIds(recordKey, ids, directoryDefaults.directoryNodes);
   return members.filter(({ id }) => nearest.includes(id));
@@ -117,7 +117,7 @@ export function absenceProblem(
   return {
     code: "no-quorum",
     message: `cannot determine whether ${key.namespace}/${key.name} exists: its directory nodes cannot be reached (${names.join(", ")})`,
-    ...advise`retry from another node, or when the listed nodes respond; if a node is gone permanently: ${brieflyForEach("forget-node", names)}`,
+    ...advise`retry from another node, or when the listed nodes respond; if they are off: ${{ kind: "confirm-off" }}`,
   };
 }
 
