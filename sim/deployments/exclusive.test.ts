@@ -162,7 +162,7 @@ test("after quorum loss, an exclusive replica starts only when a user accepts th
       ok: false,
       error: {
         code: "conflict",
-        next: expect.stringContaining("muster recover web -n default --may-run-twice"),
+        next: expect.stringContaining("muster recover --lost-are-off"),
       },
     });
     expect(await recover(true)).toMatchObject({ ok: true });

@@ -74,6 +74,10 @@ test("no change starts a second writer while the first one's machine is silent",
     expect(await mostWithin(fleet, 10_000)).toBe(1);
     expect(promises(fleet)).toEqual([promise]);
   }
+  const deletion = agentOf(otherThan(fleet, node)).deployments.delete(key, { requestId: "delete" });
+  expect(await fleet.world.settle(deletion, 30_000)).toMatchObject({
+    error: { message: expect.stringContaining(`may still be running on ${node.name}`) },
+  });
   fleet.world.net.healAll();
   expect(await mostWithin(fleet, 60_000)).toBe(1);
   expect(promises(fleet)).toHaveLength(1);
@@ -132,6 +136,7 @@ test("a replaced writer's dead machine does not block an update after the confir
   await fleet.world.run(10_000);
   await fleet.apply(updated);
   expect(promises(fleet)).toHaveLength(1);
+  await fleet.delete();
 });
 
 test("a clean shutdown moves a writer, which stops first", async () => {

@@ -101,7 +101,7 @@ test.each([1, 2, 3])(
     expect(await put(other, "k", "lost")).toMatchObject({
       error: {
         code: "no-quorum",
-        next: expect.stringContaining("muster store recover shop/web --lost-are-off"),
+        next: expect.stringContaining("muster recover --lost-are-off"),
       },
     });
     expect(codeOf(await settled(agentOf(other).stores.recover(store, {})))).toBe("conflict");

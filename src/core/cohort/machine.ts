@@ -289,7 +289,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     if (this.#waiting.has(requestId)) return;
     const behind = outdatedNodeNames(this.#fleet ?? emptyFleet, protocolOfChange(change));
     if (behind.length > 0) return this.#reply(requestId, refused(behindProblem(behind)));
-    const problem = this.#state && changeProblem(this.#state, change);
+    const problem = this.#state && changeProblem(this.#state, change, this.#fleet ?? emptyFleet);
     if (problem !== undefined) return this.#reply(requestId, refused(problem));
     if (this.#waiting.size >= waitingRequestsMax)
       return this.#refuse(requestId, "too-many-requests", {

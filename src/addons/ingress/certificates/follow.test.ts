@@ -78,7 +78,7 @@ test("without quorum a new controller still loads the certificates, and suggests
       if (next.fault !== undefined) stop.abort();
     });
     expect(pairFor(served, own.host)?.pem).toBe("own");
-    expect(served.fault?.next).toEndWith("muster store recover muster/entrance --lost-are-off");
+    expect(served.fault?.next).toEndWith("muster recover --lost-are-off");
   } finally {
     await node.close();
   }

@@ -2,13 +2,20 @@
 import type { Problem } from "../../../model/problems/problem.ts";
 import { splitProblem } from "../../../model/storage/split-volumes.ts";
 import type { UserChange } from "../log/commands.ts";
+import type { KnownFleet } from "../fleet.ts";
+import { writerDeletionProblem } from "../scheduling/single-writers.ts";
 import type { CohortState } from "../state.ts";
 import { formerVersion } from "../versions/apply-rollout.ts";
 import { waitingUpdate } from "../versions/held-update.ts";
 import { returnProblem } from "../versions/return-checks.ts";
 
-export function changeProblem(state: CohortState, change: UserChange): Problem | undefined {
+export function changeProblem(
+  state: CohortState,
+  change: UserChange,
+  fleet: KnownFleet,
+): Problem | undefined {
   if (state.status !== "active") return undefined;
+  if (change.kind === "delete") return writerDeletionProblem(state, fleet);
   const held = waitingUpdate(state);
   if (change.kind === "scale") {
     const { replicas } = change;

@@ -5,9 +5,12 @@
 import { bootstrapIndex } from "../../../model/cohort/cohort-record.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { hasSingleWriters } from "../../../model/storage/single-writer.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { silentWriterAdvice } from "../../../model/scheduling/unschedulable.ts";
+import { hasMovableWriters, hasSingleWriters } from "../../../model/storage/single-writer.ts";
 import type { Instant } from "../../machine.ts";
-import type { KnownFleet } from "../fleet.ts";
+import { nodeName, type KnownFleet } from "../fleet.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import { slotsByDataNode, writerReasons, type BoundSlot } from "./data-nodes.ts";
@@ -70,6 +73,25 @@ export class SingleWriters {
   }
 }
 
+/** Refuses a deletion while a silent node may run a writer, because a new deployment of that name would not wait. */
+export function writerDeletionProblem(state: CohortState, fleet: KnownFleet): Problem | undefined {
+  if (!hasMovableWriters(state)) return undefined;
+  const silent = [...state.promises.values()]
+    .filter((one) => !fleet.alive.has(one.node) && mayStillRun(state, fleet, one))
+    .map(({ node }) => nodeName(fleet, node));
+  if (silent.length === 0) return undefined;
+  const names = [...new Set(silent)].toSorted().join(", ");
+  return {
+    code: "conflict",
+    message: `${deploymentName(state.spec)} was not deleted: it must not run twice, and may still be running on ${names}`,
+    ...silentWriterAdvice(names),
+  };
+}
+
+function mayStillRun(state: CohortState, fleet: KnownFleet, promise: PromiseRecord): boolean {
+  return !isKnownOff(fleet, promise.node) && !hasSuccessor(state, promise);
+}
+
 /** Returns whether the node runs no replica: it has left or shut down, or an operator vouches for it. */
 function isKnownOff(fleet: KnownFleet, id: NodeId): boolean {
   const node = fleet.dead.get(id) ?? fleet.shutDown?.find((one) => one.id === id);
@@ -85,7 +107,7 @@ function isSameWriter({ spec }: CohortState, a: number | undefined, b: number): 
 function earlierNodes({ state, fleet, isLost }: LeaderStep, slot: number): readonly NodeId[] {
   return [...state.promises.values()]
     .filter((one) => isSameWriter(state, one.replica, slot) && (!isServing(one) || isLost(one.node)))
-    .filter((one) => !isKnownOff(fleet, one.node) && !hasSuccessor(state, one))
+    .filter((one) => mayStillRun(state, fleet, one))
     .map(({ node }) => node);
 }
 

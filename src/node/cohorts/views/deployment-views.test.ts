@@ -184,13 +184,13 @@ test("the note of an exclusive cohort without quorum says how many voters must c
   );
 });
 
-test("the no-quorum error suggests --may-run-twice only for an exclusive deployment", () => {
+test("the no-quorum error suggests --lost-are-off only for an exclusive deployment", () => {
   const state = stateWith(1, []);
   const problemOf = (spec: CohortState["spec"]) =>
     noLeaderProblem(recordWithDeclaration({ ...state, spec }), minority, new Map());
   expect(problemOf(state.spec).message).toContain("1 of its 3 voters is up, and a quorum needs 2");
-  expect(problemOf(state.spec).next).not.toContain("--may-run-twice");
+  expect(problemOf(state.spec).next).not.toContain("--lost-are-off");
   expect(problemOf({ ...state.spec, guarantee: "exclusive" }).next).toMatch(
-    /power off the lost machines and run muster recover .*--may-run-twice/,
+    /power off the lost machines and run muster recover --lost-are-off/,
   );
 });
