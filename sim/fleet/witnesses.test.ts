@@ -125,7 +125,7 @@ describe.each([
     await expectRefusal(nodesAt(3));
     expect(await create(world.node(1))).toMatchObject({
       message: expect.stringContaining("on n3, n4, which do not respond"),
-      next: expect.stringContaining("muster node forget"),
+      next: expect.stringContaining("muster recover --lost-are-off"),
     });
     expect(await forget(world.node(1), "n3", false)).toMatchObject({ ok: true });
     expect(await create(world.node(1))).toBeUndefined();

@@ -1,8 +1,10 @@
 /** A replica on a network volume, and each replica with `ordinals`, never runs twice. */
 import { expect, test } from "bun:test";
+import { createRng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
+import { seeds } from "../../test/rounds.ts";
 import { isolate } from "../workloads/exclusive.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { data, key, OneVolume, plainSpec } from "./one-volume.ts";
@@ -12,8 +14,8 @@ const writer = plainSpec(mounts);
 const updated = { ...writer, template: singleContainer({ image: "web", env: { VERSION: "2" }, mounts }) };
 const numbered: DeploymentSpec = { ...plainSpec([]), replicas: 3, ordinals: "stable" };
 
-async function start(spec: DeploymentSpec, nodes = 3): Promise<OneVolume> {
-  const fleet = await OneVolume.empty({ nodes, recoverAfterMs: 5_000 });
+async function start(spec: DeploymentSpec, nodes = 3, seed = 1): Promise<OneVolume> {
+  const fleet = await OneVolume.empty({ nodes, seed, recoverAfterMs: 5_000 });
   await fleet.world.run(12_000);
   await fleet.apply(spec);
   await fleet.world.run(15_000);
@@ -152,4 +154,47 @@ test("a replica that starts first in updates still fails over", async () => {
   await using fleet = await start({ ...writer, update: { order: "start-first" } });
   fleet.world.powerOff(fleet.primary);
   expect(await fleet.replaced(undefined)).toBeLessThan(10_000);
+});
+
+test.each(seeds(2, 40))("seed %d: no slot runs twice during random faults and changes", async (seed) => {
+  const rng = createRng(seed);
+  const spec = seed % 2 === 0 ? writer : numbered;
+  await using fleet = await start(spec, 2 + rng.int(5), seed);
+  const { world } = fleet;
+  const twice = new Set<string>();
+  world.afterEvent = () => {
+    const slots = world.running().map(({ replica }) => (spec === writer ? 0 : replica));
+    if (new Set(slots).size < slots.length) twice.add(promises(fleet).join());
+  };
+  const any = (): SimulatedNode => world.node(1 + rng.int(world.nodes.length));
+  const repair = async (): Promise<void> => {
+    world.net.healAll();
+    for (const node of world.nodes) if (node.agent === undefined) await world.startAgent(node);
+  };
+  const declare = async (replicas: number): Promise<void> => {
+    const env = { VERSION: `${rng.int(100)}` };
+    const template = singleContainer({ image: "web", env, mounts: spec === writer ? mounts : [] });
+    const options = { requestId: `w${++requests}`, createOnly: false };
+    const request = any().agent?.deployments.declare({ ...spec, replicas, template }, options);
+    if (request !== undefined) await world.settle(request.catch(String), 10_000);
+  };
+  const steps = [
+    () => isolate(world, any()),
+    () => {
+      const node = any();
+      if (node.isPowered) world.powerOff(node);
+    },
+    () => declare(spec.replicas),
+    () => declare(rng.int(2) * spec.replicas),
+    repair,
+  ];
+  for (let step = 0; step < 14; step++) {
+    await steps[rng.int(steps.length)]?.();
+    await world.run(rng.int(15_000));
+  }
+  await repair();
+  await world.run(30_000);
+  await declareOn(fleet, any(), spec);
+  await fleet.until("all replicas", () => world.running().length === spec.replicas);
+  expect([...twice]).toEqual([]);
 });

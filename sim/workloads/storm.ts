@@ -34,6 +34,7 @@ import { MovingTags } from "./moving-tags.ts";
 import type { Feature } from "./features.ts";
 import { isFailing, profileOf, type Profile } from "./profile.ts";
 import { StoreClients } from "./stores.ts";
+import { WriterWaits } from "./writer-waits.ts";
 import { Users } from "./users.ts";
 import { staleFiles } from "./extra-fields.ts";
 import { HistoryChecker } from "../checkers/history.ts";
@@ -242,7 +243,12 @@ class Storm {
     const { afterEvent } = world;
     if (features.has("nested partitions") || features.has("fault at a heal"))
       world.afterEvent = () => (afterEvent(), this.#ledger.observe());
-    const hasConverged = await world.until(() => this.#hasConverged(), convergeMs, stepMs);
+    const writers = new WriterWaits(world);
+    const hasConverged = await world.until(
+      () => (writers.confirmIfAdvised(), this.#hasConverged()),
+      convergeMs,
+      stepMs,
+    );
     world.afterEvent = afterEvent;
     const convergedMs = world.clock.now() - from;
     if (!hasConverged)

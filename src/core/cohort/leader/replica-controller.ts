@@ -133,7 +133,7 @@ export class ReplicaController implements Controller {
     const writers = this.#writers.check(step, wanted.missing);
     this.#waitFor(this.#writers);
     const empty = wanted.missing.filter(
-      (slot) => ![kept, leased, writers.slots].some((set) => set.has(slot)),
+      (slot) => !kept.has(slot) && !leased.has(slot) && !writers.slots.has(slot),
     );
     const isStuck = scheduler.hasFailed && !scheduler.awaitsVolume;
     const fill = (): Filling =>

@@ -27,7 +27,10 @@ interface Wait {
 }
 
 export class SingleWriters {
-  #waits: ReadonlyMap<number, Wait> = new Map();
+  #slotWaits: ReadonlyMap<number, Wait> = new Map();
+  /** The wait of the slots that a recovered cohort has never run. */
+  #lineageWait: Wait | undefined;
+  #hasBegun = false;
   #deadline: Instant | undefined;
 
   deadline(): Instant | undefined {
@@ -39,37 +42,48 @@ export class SingleWriters {
     step: LeaderStep,
     empty: readonly number[],
   ): { readonly slots: ReadonlySet<number>; readonly reasons: Reasons } {
-    const { state, fleet, now } = step;
-    const [before, waits] = [this.#waits, new Map<number, Wait>()];
-    this.#waits = waits;
+    const { state, fleet } = step;
+    const [before, waits] = [this.#slotWaits, new Map<number, Wait>()];
+    this.#slotWaits = waits;
     this.#deadline = undefined;
     const slots = new Set<number>();
-    if (empty.length === 0 || !hasSingleWriters(state.spec)) return { slots, reasons: noReasons };
+    if (!hasSingleWriters(state.spec)) return { slots, reasons: noReasons };
+    // A new leader does not know whether a partition has just healed.
+    if (!this.#hasBegun) this.#lineageWait = { nodes: new Set(ancestorQuorums(step)), endsAt: undefined };
+    this.#hasBegun = true;
+    const rivals = silentAncestorVoters(step);
+    this.#lineageWait = this.#continued(step, this.#lineageWait, rivals);
     const { bound } = slotsByDataNode(state, empty);
     const awaited: BoundSlot[] = [];
     for (const replica of empty) {
-      const nodes = new Set([...earlierNodes(step, replica), ...otherLineageNodes(step, replica)]);
-      // A node starts a replica only after the previous one in that slot has stopped.
       const dataNode = bound.find((slot) => slot.replica === replica)?.node;
-      if (dataNode !== undefined) nodes.delete(dataNode);
-      const silent = [...nodes].filter((node) => !fleet.alive.has(node));
-      awaited.push(...silent.filter(step.isLost).map((node) => ({ replica, node })));
-      const last = before.get(replica);
-      const wait = {
-        nodes: new Set([...(last?.nodes ?? []), ...silent].filter((node) => !isKnownOff(fleet, node))),
-        endsAt: silent.length > 0 ? undefined : (last?.endsAt ?? now + mergeMs),
-      };
-      const isWaiting = wait.nodes.size > 0 && now < (wait.endsAt ?? Infinity);
-      if (isWaiting) {
-        waits.set(replica, wait);
-        this.#deadline = earlier(this.#deadline, wait.endsAt);
-      }
+      // A node starts a replica only after the previous one in that slot has stopped.
+      const nodes = earlierNodes(step, replica).filter((node) => node !== dataNode);
+      const silent = nodes.filter((node) => !fleet.alive.has(node));
+      const wait = this.#continued(step, before.get(replica), silent);
+      if (wait !== undefined) waits.set(replica, wait);
+      const isForeign =
+        this.#lineageWait !== undefined && dataNode === undefined && !hasRunSlot(state, replica);
       // The data node's scheduler reports the wait for a lost data node.
-      if ((isWaiting || nodes.size > 0) && (dataNode === undefined || !step.isLost(dataNode)))
-        slots.add(replica);
+      if (dataNode !== undefined && step.isLost(dataNode)) continue;
+      if (nodes.length > 0 || wait !== undefined || isForeign) slots.add(replica);
+      const shown = silent.length === 0 && isForeign ? rivals : silent.filter(step.isLost);
+      awaited.push(...[...new Set(shown)].map((node) => ({ replica, node })));
     }
-    const shown = awaited.filter(({ replica }) => slots.has(replica));
-    return { slots, reasons: writerReasons(shown, fleet) };
+    return { slots, reasons: writerReasons(awaited, fleet) };
+  }
+
+  /** Returns the wait for the nodes that are `silent` now or were so before, or undefined once it is over. */
+  #continued(
+    { fleet, now }: LeaderStep,
+    last: Wait | undefined,
+    silent: readonly NodeId[],
+  ): Wait | undefined {
+    const nodes = new Set([...(last?.nodes ?? []), ...silent].filter((node) => !isKnownOff(fleet, node)));
+    const endsAt = silent.length > 0 ? undefined : (last?.endsAt ?? now + mergeMs);
+    if (nodes.size === 0 || now >= (endsAt ?? Infinity)) return undefined;
+    this.#deadline = earlier(this.#deadline, endsAt);
+    return { nodes, endsAt };
   }
 }
 
@@ -127,21 +141,26 @@ function hasSuccessor(state: CohortState, promise: PromiseRecord): boolean {
 
 const ownSlotEvents: ReadonlySet<HistoryEvent["kind"]> = new Set(["awarded", "running", "releasing"]);
 
-/**
- * Returns the silent voters of a recovered cohort's ancestors, unless this cohort has itself run the slot. Those
- * voters may have filled it, or may know of an instance that the recovered state lacks.
- */
-function otherLineageNodes({ state, fleet }: LeaderStep, slot: number): readonly NodeId[] {
-  const { line = [], met = [] } = state.relations ?? {};
-  const nodes = line.flatMap(({ group, voters = [] }) => {
+function hasRunSlot(state: CohortState, slot: number): boolean {
+  return state.history.some(
+    ({ kind, index, replica }) =>
+      index > bootstrapIndex && ownSlotEvents.has(kind) && isSameWriter(state, replica, slot),
+  );
+}
+
+/** Returns the silent voters of the ancestors that may fill slots, or may know an instance that this cohort lacks. */
+function silentAncestorVoters({ state, fleet }: LeaderStep): readonly NodeId[] {
+  return (state.relations?.line ?? []).flatMap(({ voters = [] }) => {
     const silent = voters.filter((node) => !fleet.alive.has(node) && !isKnownOff(fleet, node));
-    const mayLead = 2 * silent.length >= voters.length && !met.some((one) => one.group === group);
+    const mayLead = 2 * silent.length >= voters.length;
     return mayLead || state.historyOrigin === "directory-record" ? silent : [];
   });
-  const hasRun = (): boolean =>
-    state.history.some(
-      ({ kind, index, replica }) =>
-        index > bootstrapIndex && ownSlotEvents.has(kind) && isSameWriter(state, replica, slot),
-    );
-  return nodes.length === 0 || hasRun() ? [] : nodes;
+}
+
+/** Returns the live voters of the ancestors that have a majority of live voters. */
+function ancestorQuorums({ state, fleet }: LeaderStep): readonly NodeId[] {
+  return (state.relations?.line ?? []).flatMap(({ voters = [] }) => {
+    const live = voters.filter((node) => fleet.alive.has(node));
+    return 2 * live.length > voters.length ? live : [];
+  });
 }
