@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
+import { omitUndefined } from "../../src/model/omit-undefined.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import type { Problem } from "../../src/model/problems/problem.ts";
 import { key, OneVolume, replicatedSpec } from "../storage/one-volume.ts";
@@ -72,7 +73,7 @@ const running = (world: World, name: string) =>
 
 /** Starts a fleet with a secret, a store and an exclusive deployment. */
 async function start(nodes: number, seed: number, recoverAfterMs: number | undefined): Promise<OneVolume> {
-  const fleet = await OneVolume.empty({ nodes, seed, recoverAfterMs });
+  const fleet = await OneVolume.empty({ nodes, seed, ...omitUndefined({ recoverAfterMs }) });
   await fleet.world.run(13_000);
   const user = userOf(fleet.world, fleet.world.node(1));
   await user.secret("old");

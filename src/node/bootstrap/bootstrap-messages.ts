@@ -4,7 +4,7 @@ import { counted } from "../../format/counting.ts";
 import { formatShortage } from "../../format/event-cause.ts";
 import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
 import type { BootstrapFailure } from "../../core/bootstrap/protocol.ts";
-import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";

@@ -3,6 +3,7 @@ import type { Backup } from "../../../backup/backup-file.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { formatUnreached } from "../../../model/fleet/listing.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
+import { witnessCount } from "../../../model/fleet/witness.ts";
 import { shortList } from "../../../model/short-list.ts";
 
 interface Machines {
@@ -22,7 +23,9 @@ export async function listMachines(client: MusterClient, isPartial: boolean): Pr
   client.onStale = undefined;
   const present = nodes.filter(({ status }) => status !== "left");
   const members = present.map(({ name, addresses }) => ({ name, addresses }));
-  if (!isInMinority && coverage === 1) return { members, hidden: [] };
+  // A confirmation ends the minority, but all directory nodes of a record may be off.
+  const mayLackRecords = present.filter(({ isOff }) => isOff).length >= witnessCount;
+  if (!isInMinority && !mayLackRecords && coverage === 1) return { members, hidden: [] };
   const { lost = 0 } = (await client.status()).members;
   const silent = present.filter(({ status }) => status !== "alive").map(({ name }) => name);
   const names =
