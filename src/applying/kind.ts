@@ -48,6 +48,8 @@ export interface ApplyOptions {
    * is pruned, and the caller must report why.
    */
   readonly areRunning?: (writes: readonly Write[], releases: readonly ReleaseKey[]) => Promise<boolean>;
+  /** Accepts an image that its registry lacks. The caller waits for the deployment, and reports a failed pull. */
+  readonly acceptsMissingImages?: true;
   /** Resolves all image tags again, and updates deployments whose tags point to new images. */
   readonly pull?: "always";
   /** The digests of images that were just built and loaded, by canonical name. Deployments are updated to them. */

@@ -26,6 +26,7 @@ const images = [
   "redis",
   "db",
   "tail",
+  "x",
   "my_app",
   "registry.example.com:5000/team/my_app:1.2",
 ];

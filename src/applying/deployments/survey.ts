@@ -101,10 +101,11 @@ export async function survey(
   const tagsOf = await tagsOfSpecs(client, kept, views, options);
   const images = { services, resolved: declared.resolved, unbuilt, tagsOf, read: imageReader(client) };
   const withVolumes = imageVolumeResolver(client, images);
+  const checked = options.acceptsMissingImages === true ? [] : kept;
   const [specs, missingImages] = await Promise.all([
     Promise.all(kept.map((spec) => withVolumes(spec, views.get(deploymentName(spec))))),
     Promise.all(
-      kept.map((spec) => missingImageErrors(client, spec, views.get(deploymentName(spec)), images)),
+      checked.map((spec) => missingImageErrors(client, spec, views.get(deploymentName(spec)), images)),
     ),
   ]);
   const there = await readExistingSpecs(client, specs);

@@ -27,7 +27,7 @@ test("an unusable address or hook is refused, and nothing changes", async () => 
 
 test("two instances cannot have the same address, in any notation", async () => {
   const add = (rest: string) => node.muster(`add floating-ip --no-wait hook=default/cloud ${rest}`);
-  await node.muster("apply -f -", "{name: cloud, image: cli, replicas: 0}");
+  await node.muster("apply -f -", "{name: cloud, image: web, replicas: 0}");
   expect((await add("address=2001:db8::a")).code).toBe(0);
   expect((await add("address=2001:db8::a")).code).toBe(0);
   expect((await add("address=[2001:DB8:0::A] --name two")).errors).toContain("address of muster/floating-ip");
@@ -51,7 +51,7 @@ test("with partial views, the address needs constraints unless the ingress runs 
   node = await createMemoryNode({ viewSize: 10 });
   const add = (on: string) =>
     node.muster(`add floating-ip --no-wait hook=default/cloud address=192.0.2.100 on=${on}`);
-  await node.muster("apply -f -", "{name: cloud, image: cli, replicas: 0}");
+  await node.muster("apply -f -", "{name: cloud, image: web, replicas: 0}");
   expect(await add("")).toMatchObject({ code: 1, errors: expect.stringContaining("add on=") });
   expect(await add("!edge")).toMatchObject({ code: 0, errors: expect.stringContaining("only the ports") });
   await node.muster("add ingress mail=ann@example.org --no-wait");

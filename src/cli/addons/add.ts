@@ -96,7 +96,11 @@ export function registerAdd(program: Program, context: CliContext): void {
           note: printNote,
         });
       if (before === undefined && options.keepData !== true) await refuseForeignStore(client, self);
-      const { writes, left: _left, ...rest } = await apply(client, { declarations });
+      const {
+        writes,
+        left: _left,
+        ...rest
+      } = await apply(client, { declarations }, { acceptsMissingImages: true });
       if (writes.length > 0) await noteKept();
       if (before === undefined && writes.length > 0) await unmarkRemoval(client, self);
       const shown = flags.json === true ? writes : writes.map(withoutHolderNotes);

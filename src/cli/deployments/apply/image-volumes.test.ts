@@ -94,8 +94,9 @@ test.each([
   ["elsewhere", ["/other"], ["own-other:/other"]],
 ])("a deployed volume stays while it may have the files of a VOLUME: %s", async (name, paths, expected) => {
   publish(`${name}:1`, "/db/data");
-  if (paths !== undefined) publish(`${name}:2`, ...paths);
+  publish(`${name}:2`, ...(paths ?? []));
   await compose(name, { image: `${name}:1`, scale: 0 });
+  node.world.registry.isReachable = paths !== undefined;
   await compose(name, { image: `${name}:2`, scale: 0 });
   expect(await mountsOf(name)).toEqual(expected);
   expect(await compose(name, { image: `${name}:2`, scale: 0 })).toMatchObject(unchanged);
@@ -135,7 +136,9 @@ test("a manifest with start-first is refused, and the suggested line settles it"
 
 test("a running deployment with a conflict is refused only when its template changes", async () => {
   const fields = { image: "unseen", update: { order: "start-first" } };
+  node.world.registry.isReachable = false;
   await manifest("running", fields);
+  node.world.registry.isReachable = true;
   publish("unseen", "/data");
   expect(await manifest("running", fields)).toMatchObject(unchanged);
   expect((await manifest("running", { ...fields, env: { RELEASE: "2" } })).errors).toContain("VOLUME /data");

@@ -1,6 +1,5 @@
 /** Tests that compare each flag of `muster run` with the equivalent manifest. */
 import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
-import { uncheckedImages } from "../../../../test/unchecked-images.ts";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { runAgainst, type CliResult } from "../../testing/cli-harness.ts";
@@ -9,7 +8,7 @@ let node: MemoryNode;
 let directory: string;
 
 beforeAll(async () => {
-  node = await createMemoryNode();
+  node = await createMemoryNode({ images: ["app", "nginx", "site"] });
   ({ directory } = node);
 });
 afterAll(() => node.close());
@@ -30,7 +29,6 @@ test("run has a flag for every field of a single container", async () => {
     "-v data:/data -v /srv/www:/www:ro --tmpfs /run:16Mi -u 1000:app -w /srv --entrypoint /bin/web --hostname web.local " +
     "-l team=shop --cap-add net_admin --cap-drop ALL --read-only --allow-new-privileges --device /dev/fuse:rwm --device /dev/sdb:/dev/disk:r --runtime crun " +
     "--pull always --stop-signal int --stop-timeout 1m --cpu 2 --cpu-reservation 250m --memory 1Gi --memory-reservation 256Mi --pids 64 --disk 1Gi --shm-size 256Mi --ulimit nofile=1024:2048 --ulimit core=-1 --sysctl net.core.somaxconn=1024 --add-host db:192.0.2.7 --add-host up:host-gateway --dns 192.0.2.53 --dns 2001:db8::53 --dns-search Example.com --dns-option ndots:2 --pid host --restart never --name web";
-  using _unchecked = uncheckedImages();
   const ran = await muster([
     "run",
     ...flags.split(" "),
@@ -81,7 +79,7 @@ test("run has a flag for every field of a single container", async () => {
   const plan = await muster(["plan", "-f", "-"], { input: manifest });
   expect(plan).toEqual({
     code: 0,
-    out: "default/web: unchanged\n  cannot check which image app points to: there is no image app\nplan: 0 to create, 0 to change, 1 unchanged; nothing was done\n",
+    out: "default/web: unchanged\nplan: 0 to create, 0 to change, 1 unchanged; nothing was done\n",
     errors: "",
   });
 });
