@@ -1,5 +1,6 @@
 /** An overloaded leader responds to each renewal later than one attempt's timeout. */
 import { afterEach, expect, spyOn, test } from "bun:test";
+import { lockGraceMs } from "../../src/client/locks/with-lock.ts";
 import { leaseMs } from "../../src/model/cohort/lease.ts";
 import { pause } from "../../src/ports/clock.ts";
 import { methods } from "../../src/wire/rpc/methods.ts";
@@ -46,18 +47,39 @@ test.each([
   expect(await world.until(() => world.running().length < 5, 3 * leaseMs)).toBe(false);
 });
 
-test.each([700, 1_500])("clients keep their locks if a renewal takes %d ms", async (delayMs) => {
+function delayLockConfirmations(delayMs: number): void {
+  for (const { locks } of world.live.flatMap((node) => agentOf(node).cohorts())) {
+    const confirmed = locks.onReadIndex.bind(locks);
+    spyOn(locks, "onReadIndex").mockImplementation((result) => {
+      world.clock.at(world.clock.now() + delayMs, () => confirmed(result));
+      return result.context.startsWith("lock ");
+    });
+  }
+}
+
+test.each([
+  ["request", 700],
+  ["request", 1_500],
+  ["request", 3_000],
+  ["request", 5_000],
+  ["confirmation", 5_000],
+] as const)("clients keep their locks if each renewal's %s takes %d ms", async (step, delayMs) => {
   await bootWorld({ seed: 1, nodes: 3 });
   const reading = new AbortController();
-  const held = new Map<string, boolean>();
+  const heldUntil = new Map<string, number>();
   for (const node of world.live) {
     const request = { lock: node.name, by: node.name, keep: false, signal: reading.signal };
     const lines = await world.settle(agentOf(node).stores.lock(key, request), 5_000);
     if (lines?.ok !== true) throw new Error(JSON.stringify(lines));
-    void Array.fromAsync(lines.value, (line) => held.set(node.name, line.held));
+    void Array.fromAsync(lines.value, (line) =>
+      heldUntil.set(node.name, line.held ? world.clock.now() + line.forMs - lockGraceMs : 0),
+    );
   }
   await world.run(2 * leaseMs);
-  delayCalls(methods.claimLock, delayMs);
-  expect(await world.until(() => world.live.some(({ name }) => !held.get(name)), 3 * leaseMs)).toBe(false);
+  if (step === "request") delayCalls(methods.claimLock, delayMs);
+  else delayLockConfirmations(delayMs);
+  const isLost = (): boolean =>
+    world.live.some(({ name }) => (heldUntil.get(name) ?? 0) <= world.clock.now());
+  expect(await world.until(isLost, 3 * leaseMs)).toBe(false);
   reading.abort();
 });

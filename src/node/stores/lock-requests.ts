@@ -38,6 +38,22 @@ export interface LockRequestsPorts extends LeaderRoutePorts {
   readonly route: Pick<StoreRoute, "cohortRecordOf" | "getOrCreate">;
 }
 
+interface ClaimResult {
+  readonly response: ClaimResponse;
+  readonly requestedAt: number;
+}
+
+/**
+ * Passes a grant that arrives after its round to the current round, because an overloaded leader may need longer
+ * than any round. A late grant is safe, since a lease counts from its request.
+ */
+interface LateGrants {
+  /** The request time of the newest grant that the client has received. */
+  usedAt: number;
+  newest?: ClaimResult;
+  take?: (result: ClaimResult) => void;
+}
+
 /** Time allowed for finding the store's leader among the voters. */
 const roundMs = 2_000;
 const retryMs = 200;
@@ -125,6 +141,7 @@ export class LockRequests {
     let record = first;
     let until = -Infinity;
     let isWaiting = false;
+    const grants: LateGrants = { usedAt: -Infinity };
     this.#readers += 1;
     try {
       while (!signal.aborted) {
@@ -135,7 +152,7 @@ export class LockRequests {
           await pause(clock, retryMs, signal);
           continue;
         }
-        const result = await this.#claim(record, claim, isWaiting, signal);
+        const result = await this.#claim(record, claim, isWaiting, { signal, grants });
         if (signal.aborted) return;
         const response = result?.response;
         const isFirst = !isWaiting && until === -Infinity;
@@ -143,7 +160,8 @@ export class LockRequests {
         if (response?.kind === "full") throw new ProblemError(fullProblem(store, response.of));
         if (response?.kind === "over") return yield { held: false, afterMs: afterMs() };
         if (result !== undefined && response?.kind === "held") {
-          until = result.requestedAt + leaseMs;
+          grants.usedAt = Math.max(grants.usedAt, result.requestedAt);
+          until = grants.usedAt + leaseMs;
           if (confirm && !this.#confirmedAt.has(key)) this.#confirmedAt.set(key, clock.now());
           const after = afterMs();
           const forMs = Math.floor(until - openedAt) - after;
@@ -175,16 +193,27 @@ export class LockRequests {
   }
 
   /** Returns undefined if no leader responded or the client has disconnected. */
-  async #claim(record: CohortRecord, claim: Claim, isWaiting: boolean, signal: AbortSignal) {
+  async #claim(
+    record: CohortRecord,
+    claim: Claim,
+    isWaiting: boolean,
+    { signal, grants }: { readonly signal: AbortSignal; readonly grants: LateGrants },
+  ) {
     const { clock, peers } = this.#ports;
+    if (grants.newest !== undefined && grants.newest.requestedAt > grants.usedAt) return grants.newest;
     const waitMs = isWaiting ? lockBeatMs : 0;
-    type ClaimResult = { readonly response: ClaimResponse; readonly requestedAt: number };
     const call = async (node: NodeId, timeoutMs: number): Promise<LeaderResponse<ClaimResult>> => {
       const requestedAt = clock.now();
       if (signal.aborted) return { kind: "done", value: { response: { kind: "over" }, requestedAt } };
       const request = { group: record.group, claim, isWaiting };
-      const response = await peers.call(node, methods.claimLock, request, timeoutMs + waitMs);
+      // The receiver drops a request that may be past its timeout, and must allow for clock drift.
+      const callMs = isWaiting || grants.newest === undefined ? timeoutMs + waitMs : leaseMs;
+      const response = await peers.call(node, methods.claimLock, request, callMs);
       if (response.kind === "not-steward" || response.kind === "unknown-group") return response;
+      if (response.kind === "held" && requestedAt > (grants.newest?.requestedAt ?? -Infinity)) {
+        grants.newest = { response, requestedAt };
+        grants.take?.(grants.newest);
+      }
       return { kind: "done", value: { response, requestedAt } };
     };
     // The leader delays its response to a waiter on purpose.
@@ -192,12 +221,16 @@ export class LockRequests {
       ? (node, timeoutMs) => call(node, timeoutMs).catch(failedCall)
       : hedgedCall(this.#ports, call).send;
     const pending = callLeader(this.#ports, record, clock.now() + roundMs + waitMs, send);
-    const left = Promise.withResolvers<undefined>();
-    const leave = (): void => left.resolve(undefined);
+    const early = Promise.withResolvers<ClaimResult | undefined>();
+    const leave = (): void => early.resolve(undefined);
+    grants.take = early.resolve;
     signal.addEventListener("abort", leave);
-    const result = await Promise.race([pending, left.promise]);
+    const result = await Promise.race([
+      pending.then((routed) => (routed.ok ? routed.value : undefined)),
+      early.promise,
+    ]);
     signal.removeEventListener("abort", leave);
-    return result?.ok === true ? result.value : undefined;
+    return result;
   }
 
   async #leave(record: CohortRecord, leaving: Leaving): Promise<boolean> {

@@ -10,6 +10,7 @@ import {
   type ClaimResponse,
   type Locks,
 } from "../../../model/storage/lock.ts";
+import { renewalTimeoutMs } from "../../../model/cohort/lease.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 
 interface Deciders {
@@ -17,7 +18,6 @@ interface Deciders {
   readonly decide: (input: Extract<CohortInput, { readonly kind: "lock-claimed" }>) => void;
 }
 
-const requestTimeoutMs = 2_000;
 const contextPrefix = "lock ";
 
 export class LockClaims {
@@ -42,7 +42,7 @@ export class LockClaims {
     if (isWaiting) await this.#waitForLock(claim);
     const request = this.#next++;
     const { promise, resolve } = Promise.withResolvers<ClaimResponse | undefined>();
-    const cancel = this.#clock.at(this.#clock.now() + requestTimeoutMs, () =>
+    const cancel = this.#clock.at(this.#clock.now() + renewalTimeoutMs, () =>
       this.handleResponse({ request }),
     );
     this.#pending.set(request, { claim, resolve });
