@@ -12,12 +12,12 @@ import { lanLink, World } from "../world/world.ts";
 
 export class Jobs {
   readonly world: World;
-  readonly begun: (StartedTry & { readonly job: string })[] = [];
+  readonly begun: (StartedTry & { readonly job: string; readonly completion: number })[] = [];
   #requests = 0;
 
-  constructor(seed: number, nodes: number) {
+  constructor(seed: number, nodes: number, recoverAfterMs = 20_000) {
     this.world = new World({
-      ...{ seed, nodes, link: lanLink, runtimeFailures: 0, log: logDefaults, recoverAfterMs: 20_000 },
+      ...{ seed, nodes, link: lanLink, runtimeFailures: 0, log: logDefaults, recoverAfterMs },
       programOf: ([, exitCode, ms]) => ({
         ...waitingProgram,
         output: [{ stream: "stdout", text: "at work" }],
@@ -32,7 +32,12 @@ export class Jobs {
             const reported = (name: string): string =>
               spec.env.find((line) => line.startsWith(`${name}=`))?.slice(name.length + 1) ?? "";
             const dueMs = 1_000 * Number(reported("MUSTER_DUE"));
-            this.begun.push({ job: reported("JOB"), dueMs, try: Number(reported("MUSTER_TRY")) });
+            this.begun.push({
+              job: reported("JOB"),
+              dueMs,
+              try: Number(reported("MUSTER_TRY")),
+              completion: Number(reported("MUSTER_COMPLETION")),
+            });
           },
         }),
       },

@@ -35,7 +35,7 @@ export const plannedWork: readonly Regression[] = [
   ),
   row(
     "a try is lost if its node reboots before it has responded",
-    ["core/cohort/leader/rebooting-nodes.ts", "isLastUnstartedTry(state.job, promise.id)", "false"],
+    ["core/cohort/leader/awaited-nodes.ts", "isLastUnstartedTry(state.job, promise.id)", "false"],
     "reboot, plain: a try that waits at its award",
   ),
   row(

@@ -14,7 +14,7 @@ import { formatCycle } from "../model/deployment/start-order.ts";
 import { counted } from "./counting.ts";
 import { formatAge } from "./duration.ts";
 import { listed } from "./connectivity.ts";
-import { formatJobStatus, formatActiveRun } from "./job-status.ts";
+import { formatJobStatus, formatActiveRun, formatRunWait } from "./job-status.ts";
 import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 import { formatHealthy } from "./sleep-status.ts";
 import { formatDifference, formatOneCopy, formatOutdatedOn } from "./copies-status.ts";
@@ -234,6 +234,8 @@ export function formatSymptom(symptom: Symptom, subject = ""): string {
       return formatOpenRun(symptom);
     case "try-failed":
       return `an attempt of run ${symptom.number} failed: ${formatReason(symptom.reason)}`;
+    case "run-waits":
+      return formatRunWait(symptom.wait, symptom.nowMs);
     case "run-overdue":
       return formatActiveRun(symptom, symptom.nowMs);
     case "circle":

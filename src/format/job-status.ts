@@ -1,6 +1,7 @@
 /** Formats the status of jobs and their runs. */
 import { counted } from "./counting.ts";
 import type { JobView, Run } from "../model/jobs/job.ts";
+import type { RunWait } from "../model/jobs/run-wait.ts";
 import { isOverdue } from "../model/jobs/job-problems.ts";
 import { formatAge } from "./duration.ts";
 import { formatReason } from "./event-cause.ts";
@@ -56,6 +57,17 @@ export function formatJobStatus(job: JobView, nowMs: number): readonly string[] 
     ...(waiting === undefined ? [] : [`run ${waiting.number} is waiting`]),
     ...(nextDueMs === undefined ? [] : [`next in ${formatAge(nextDueMs - nowMs)}`]),
   ];
+}
+
+/** Says what a job or a run-once replica waits for, and how to end the wait. */
+export function formatRunWait({ kind, nodeName, untilMs }: RunWait, nowMs: number): string {
+  if (kind === "merge") return "waits for the runs of the other side of a network partition";
+  const limit = untilMs === undefined ? "" : ` up to ${formatAge(untilMs - nowMs)}`;
+  const [what, lost] =
+    kind === "silence"
+      ? [`${nodeName}, which may still run it`, "it is"]
+      : ["the lost machines, which may run it too", "they are"];
+  return `waits${limit} for ${what}; if ${lost} off, run muster recover --lost-are-off`;
 }
 
 function formatAgo({ endedMs, dueMs }: Run, nowMs: number): string {

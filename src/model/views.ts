@@ -1,6 +1,7 @@
 /** The API's response types, which the server and the CLI share. */
 import type { Conflict } from "./cohort/conflict.ts";
 import type { OldCopyView } from "./storage/volume-move.ts";
+import type { RunWait } from "./jobs/run-wait.ts";
 import type { JobView } from "./jobs/job.ts";
 import type { Advice } from "./problems/advice.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "./ids.ts";
@@ -216,6 +217,8 @@ export interface DeploymentView {
   readonly copies?: readonly CopiesView[];
   /** Absent if the deployment needs no standby copy of its images, in a watch, and without a leader. */
   readonly imageCopies?: ImageCopies;
+  /** Known only to the leader. */
+  readonly wait?: RunWait;
   /** Why replicas are not scheduled, with one line per reason. Empty if all are scheduled. */
   readonly unplaced: readonly string[];
   /** The same reasons in structured form. Absent while new offers are being requested. */

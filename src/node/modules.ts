@@ -265,6 +265,7 @@ export class Modules {
       forgotten: this.ports.keyring.forgotten,
       off: this.ports.offNodes.all,
       isMinority: this.ports.reach().isMinority,
+      reach: { reached: this.ports.reach().reached.length, missing: this.ports.reach().missing.length },
     }));
     return this.#snapshot();
   }
@@ -290,7 +291,7 @@ export class Modules {
     this.reachability.listen(this.#agent.scheduleFleetChanged);
     this.ports.offNodes.listen(this.#agent.scheduleFleetChanged);
     this.ports.witnessList.onUpdate(() => {
-      if (this.ports.reach().isMinority !== this.cohortMembers.news.isMinority)
+      if (this.ports.reach().missing.length !== this.cohortMembers.news.missingCount)
         this.#agent.scheduleFleetChanged();
     });
     this.directory.onDeposed(({ group }, winner) => recovery.deposed(group, winner));

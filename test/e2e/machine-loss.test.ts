@@ -33,6 +33,11 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
       return out.includes("run 2") || notYet(out);
     });
     await fleet.lab("kill", "n3");
+    await waitFor("run 2 waits", async () => {
+      const { out } = await fleet.on("n1", "runs", "far");
+      return out.includes("for n3, which may still run it") || notYet(out);
+    });
+    await fleet.text("n1", "recover", "--lost-are-off");
     await waitFor("run 2 is lost", async () => {
       const { runs } = await fleet.client("n1").runs({ namespace: "default", name: "far" });
       return runs.some((run) => run.number === 2 && run.result === "lost") || notYet(JSON.stringify(runs));
@@ -48,6 +53,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     const child = fleet.start("n1", "run", ...flags, fleet.image, "sh", "-c", "echo up; sleep 999");
     await child.stdout.getReader().read();
     await fleet.lab("kill", "n2");
+    await fleet.text("n1", "recover", "--lost-are-off");
     expect(await child.exited).toBe(125);
     expect(await new Response(child.stderr).text()).toContain("n2 was lost while it ran default/halfway");
     expect(fleet.containers("halfway")).toEqual([]);
@@ -191,6 +197,8 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     const leader = await fleet.leader("n1", "web");
     const other = leader === "n1" ? "n2" : "n1";
     await fleet.lab("kill", leader);
+    // The machine may have had the migration's attempt.
+    await fleet.text(other, "recover", "--lost-are-off");
     await waitFor("a successor holds the update", async () => {
       const { freshness, heldUpdate, templateHash } = await fleet.inspect(other, "web");
       expect(templateHash).toBe(before.templateHash);

@@ -11,7 +11,7 @@ import { refuseEditedJob, viewInProject } from "./project-edits.ts";
 import { noteUnknown } from "./status/incomplete-list-note.ts";
 import { formatAge, formatRunTime } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { formatDueTime, formatRunResult } from "../../format/job-status.ts";
+import { formatDueTime, formatRunResult, formatRunWait } from "../../format/job-status.ts";
 import { runFailure } from "../../client/waiting/job-progress.ts";
 import { waitUntilOver } from "../../client/waiting/run-wait.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
@@ -52,7 +52,7 @@ export function registerRuns(program: Program, context: CliContext): void {
       }
       const key = deploymentTarget(name, flags.namespace);
       const [listed, view] = await Promise.all([client.runs(key), client.inspect(key)]);
-      await show(context, flags, listed, () => formatRuns(listed, zoneOf(view)));
+      await show(context, flags, listed, () => formatRuns(listed, zoneOf(view)) + waitLine(view));
     });
   const waitForRun = (client: MusterClient, key: DeploymentKey, run: number, timeoutMs = Infinity) =>
     waitWithProgress(context, timeoutMs, (wait) => waitUntilOver(client, key, run, wait));
@@ -124,7 +124,11 @@ function formatJobs(jobs: readonly DeploymentView[]): string {
       ...(run === undefined ? headings.map(() => "") : cellsOf(run, zoneOf(view))),
     ];
   });
-  return formatTable(["NAMESPACE", "NAME", "NEXT", ...headings], rows);
+  return formatTable(["NAMESPACE", "NAME", "NEXT", ...headings], rows) + jobs.map(waitLine).join("");
+}
+
+function waitLine(view: DeploymentView): string {
+  return view.wait === undefined ? "" : `${deploymentName(view)} ${formatRunWait(view.wait, Date.now())}\n`;
 }
 
 function cellsOf(run: RunView, zone: string): readonly string[] {

@@ -29,7 +29,7 @@ export interface Progress {
 }
 
 /**
- * Returns the progress of a one-off run. Throws if the run cannot start, or if its node is dead or has left.
+ * Returns the progress of a one-off run. Throws if the run cannot start, or if its node is lost.
  */
 export async function progressOf(
   client: MusterClient,
@@ -45,8 +45,15 @@ export async function progressOf(
       code: "conflict",
       message: `the one-off run ${name} was deleted before it finished`,
     });
-  if (replica !== undefined && (hasBegun || replica.phase === "starting"))
-    await throwIfNodeLost(client, name, replica);
+  // Only the leader knows whether a silent node still has time to return.
+  const isLost =
+    replica?.phase === "broken" && view.freshness.source === "steward" && view.wait === undefined;
+  if (isLost && (hasBegun || replica.containers.length > 0))
+    throw new ProblemError({
+      code: "conflict",
+      message: `${replica.nodeName} was lost while it ran ${name}: the command may have run partially, and will not be restarted`,
+      next: "check what the command has done before you run it again",
+    });
   const problems = problemsOf(view, { nowMs: Date.now() });
   const fatalProblem = problems.find(
     ({ kind }) => fatalProblems.has(kind) || (kind === "awaits" && view.awaitsInVain === true),
@@ -57,24 +64,6 @@ export async function progressOf(
       message: `${name} could not be started: ${formatSymptom(fatalProblem)}`,
     });
   return { replica, state: problems.map((one) => formatSymptom(one)).join("; ") };
-}
-
-/**
- * Throws if the replica's node is dead or has left. The check reads the node list: a one-off run is never
- * rescheduled, so its deployment still shows the replica on that node.
- */
-async function throwIfNodeLost(
-  client: MusterClient,
-  name: string,
-  { node, nodeName }: ReplicaView,
-): Promise<void> {
-  const { status = "left" } = (await client.nodes({ node })).find(({ id }) => id === node) ?? {};
-  if (status !== "dead" && status !== "left") return;
-  throw new ProblemError({
-    code: "conflict",
-    message: `${nodeName} was lost while it ran ${name}: the command may have run partially, and will not be restarted`,
-    next: "check what the command has done before you run it again",
-  });
 }
 
 /** Returns the replica's exit code. Throws if the exit was not observed. */

@@ -6,7 +6,7 @@ import { shortId, type NodeId } from "../../model/ids.ts";
 import { keepNewest } from "../../model/keep-newest.ts";
 import type { Candidate, Members, NamedNode } from "./messages.ts";
 
-export interface KnownFleet extends Pick<Members, "shutDown" | "isMinority" | "partial"> {
+export interface KnownFleet extends Pick<Members, "shutDown" | "isMinority" | "reach" | "partial"> {
   readonly alive: ReadonlyMap<NodeId, Candidate>;
   readonly suspect: ReadonlyMap<NodeId, NamedNode>;
   readonly dead: ReadonlyMap<NodeId, NamedNode>;
@@ -19,6 +19,7 @@ export function fleetOf(members: Members): KnownFleet {
     dead: byId(members.dead),
     shutDown: members.shutDown,
     isMinority: members.isMinority,
+    reach: members.reach,
     partial: members.partial,
   };
 }

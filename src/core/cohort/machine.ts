@@ -32,6 +32,8 @@ import type { CohortState, RequestOutcome } from "./state.ts";
 import { outageMs } from "./log/number-gap.ts";
 import { CohortLeader } from "./leader/cohort-leader.ts";
 import { earlier, type GroupConfig, type LeaderStep } from "./leader/leader-step.ts";
+import { AwaitedNodes } from "./leader/awaited-nodes.ts";
+import type { RunWait } from "../../model/jobs/run-wait.ts";
 import { RunTimers } from "./jobs/run-timers.ts";
 import { toleranceNotes } from "./voters.ts";
 import type { Sha256 } from "../../model/history/chain.ts";
@@ -56,6 +58,7 @@ export interface LeaderFacts {
   readonly imageCopies?: ImageCopies | undefined;
   readonly isOnFirstTrial?: boolean;
   readonly trialsLeftMs?: ReadonlyMap<PromiseId, number>;
+  readonly wait?: RunWait | undefined;
 }
 
 /** Maximum number of user requests that may wait for their entries to commit. */
@@ -72,6 +75,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   readonly #hasSentFirstAwards: boolean;
   readonly #proposals = new Proposals();
   readonly #runTimers = new RunTimers();
+  readonly #awaitedNodes = new AwaitedNodes();
   readonly #waiting = new Set<string>();
   #state: CohortState | undefined;
   #wallOffsetMs: number;
@@ -141,6 +145,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       imageCopies: leader.standby.status(step),
       isOnFirstTrial: this.isOnFirstTrial,
       trialsLeftMs: leader.trials.remainingMs(step.state, now),
+      wait: leader.jobs.wait ?? this.#awaitedNodes.wait,
     };
   }
 
@@ -196,6 +201,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         return this.#leader?.volumesChanged(input, now);
       case "clock-answer":
         return this.#leader?.jobs.clock.record(input.request, input.node, input.wallMs, now);
+      case "rival-answer":
+        return this.#leader?.jobs.guard.record(input.request, input.node, input.hasRival);
       case "peer-forgot":
         if (this.#leader === undefined) this.#votersWithLostLog.add(input.node);
         return this.#leader?.forgot(input.node);
@@ -244,6 +251,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         policy: this.#policy,
         calendar: this.#calendar,
         runTimers: this.#runTimers,
+        awaitedNodes: this.#awaitedNodes,
         proposals: this.#proposals,
         canHash: this.#sha256 !== undefined,
         proposeChange: (change) => this.#proposeChange(change),
@@ -277,6 +285,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #takeMembers(fleet: KnownFleet, now: Instant): void {
     const before = this.#fleet;
     this.#fleet = fleet;
+    this.#awaitedNodes.observe(this.#state, fleet, now);
     if (this.#leader !== undefined) this.#leader.fleetChanged(before, this.#stepOf(now, this.#leader));
   }
 

@@ -4,7 +4,7 @@ import type { DurationChange, LeaseGrant } from "../../model/cohort/lease.ts";
 import type { Claim, ClaimResponse, Leaving } from "../../model/storage/lock.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
-import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../model/ids.ts";
+import type { DeploymentId, DeploymentName, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { LabelsAndTaints } from "../../model/fleet/labels-and-taints.ts";
 import type { DependencyStatus } from "../../model/deployment/start-order.ts";
 import type { Outcome } from "../../model/outcome.ts";
@@ -97,6 +97,8 @@ export interface Members {
   readonly shutDown?: readonly NamedNode[] | undefined;
   /** This node reaches fewer than half of the machines that have not shut down, and are not confirmed to be off. */
   readonly isMinority?: boolean | undefined;
+  /** The counts behind `isMinority`. */
+  readonly reach?: { readonly reached: number; readonly missing: number } | undefined;
   /** Set if the lists are only a partial view. `behind` names nodes of the whole fleet that lack a version. */
   readonly partial?: { readonly behind: (version: number) => readonly string[] } | undefined;
 }
@@ -230,6 +232,13 @@ export type CohortInput =
   /** Like `lease-asked`, for a lock of a store. The response is `lock-answered`. */
   | { readonly kind: "lock-claimed"; readonly request: number; readonly claim: Claim }
   | { readonly kind: "lock-left"; readonly leaving: Leaving }
+  /** The response to `ask-rival`. A failed call produces no input. */
+  | {
+      readonly kind: "rival-answer";
+      readonly request: number;
+      readonly node: NodeId;
+      readonly hasRival: boolean;
+    }
   /** A voter's wall clock, in response to `ask-clock`. A failed call produces no input. */
   | {
       readonly kind: "clock-answer";
@@ -386,6 +395,8 @@ export type CohortEffect =
     }
   /** The leader of a job asks each voter, including itself, for the time. */
   | { readonly kind: "ask-clock"; readonly to: NodeId; readonly request: number }
+  /** Asks whether the node has a member of another lineage of this deployment. */
+  | { readonly kind: "ask-rival"; readonly to: NodeId; readonly request: number; readonly group: GroupId }
   | { readonly kind: "lock-answered"; readonly request: number; readonly response: ClaimResponse }
   /** These promises may run for one lease period, counted from when their node sent the request. */
   | ({ readonly kind: "leases-granted"; readonly request: number } & LeaseGrant)

@@ -93,7 +93,7 @@ const jobFields = closedObject({
     field(count(triesMax), {
       type: "whole number",
       meaning:
-        "Number of attempts before the run fails, with delays of 10 s, 1 min and then 5 min between them. Losing the node counts as an attempt. With `guarantee: exclusive`, 1 means at most once; without it, both sides of a network partition may run the job.",
+        "Number of attempts before the run fails, with delays of 10 s, 1 min and then 5 min between them. An attempt is lost if its node is silent for 5 min. 1 means at most once.",
       example: "1",
     }),
     `${jobDefaults.tries}`,

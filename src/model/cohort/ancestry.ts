@@ -10,7 +10,7 @@ import {
   type Ancestry,
   type CohortRecord,
 } from "./cohort-record.ts";
-import { epochOf, groupIdOf, type DeploymentId, type GroupId } from "../ids.ts";
+import { epochOf, groupIdOf, shortId, type DeploymentId, type GroupId, type NodeId } from "../ids.ts";
 import type { InstanceReport } from "./promise.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 
@@ -33,6 +33,11 @@ export interface Handover {
   readonly digest: string;
   /** Other members may have different declarations under later spec versions. */
   readonly committedVersion: number;
+}
+
+/** Returns the start of the request ID with which a node hands over its member of a losing lineage. */
+export function handoverPrefix(node: NodeId, group: GroupId): string {
+  return `met/${shortId(node)}/${group.slice(-12)}/`;
 }
 
 export interface Branch extends Ancestor {

@@ -1,6 +1,7 @@
 /** The problems that a deployment can have, and their remedies. `diagnosis.ts` finds them. */
 import type { Advice } from "./advice.ts";
 import type { DeploymentName } from "../ids.ts";
+import type { RunWait } from "../jobs/run-wait.ts";
 import type { OpenRun } from "../jobs/open-run.ts";
 import type { LimitCounts } from "./limit-hits.ts";
 import type { Obstacle } from "../scheduling/unschedulable.ts";
@@ -109,6 +110,7 @@ export type RunSymptom =
   /** A scheduled time was missed, or the scheduled run was stopped early. */
   | (Pick<Run, "number" | "result" | "reason" | "dueMs"> & { readonly kind: "run-missed" })
   | { readonly kind: "try-failed"; readonly number: number; readonly reason: string }
+  | { readonly kind: "run-waits"; readonly wait: RunWait; readonly nowMs: number }
   /** `nowMs` is the time of the observation. */
   | (RunAtWork & { readonly kind: "run-overdue"; readonly nowMs: number });
 

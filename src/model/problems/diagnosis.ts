@@ -148,7 +148,16 @@ export function problemsOfWatched(
           ...rolloutProblems(view).filter(({ kind }) => kind !== "updating"),
           ...problemsOfRuns(deployment, job, around.nowMs),
         ];
-  const own = [...startProblems(view, around), ...ofWork];
+  const waits: readonly DeploymentProblem[] =
+    view.wait === undefined
+      ? []
+      : [
+          problem(
+            { kind: "run-waits", wait: view.wait, nowMs: around.nowMs },
+            view.wait.kind === "merge" ? "time" : "attention",
+          ),
+        ];
+  const own = [...waits, ...startProblems(view, around), ...ofWork];
   const isExplained =
     job !== undefined ||
     own.some(({ kind }) => !["restarted", "misplaced", "version-failed", "paused", "held"].includes(kind));

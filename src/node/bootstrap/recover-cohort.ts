@@ -6,6 +6,7 @@ import { formatCause } from "../../format/event-cause.ts";
 import type { WriteResponse } from "../../api/writes.ts";
 import { applyCommand } from "../../core/cohort/log/apply.ts";
 import { recordWithDeclaration } from "../../core/cohort/cohort-record.ts";
+import { withHeldAttempts } from "../../core/cohort/jobs/joined-runs.ts";
 import { declaredState, restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
 import { withoutLeases } from "../../core/cohort/lineages/recovered-state.ts";
 import { longestLeaseMs, type CohortState } from "../../core/cohort/state.ts";
@@ -174,7 +175,7 @@ function withRuns(state: CohortState, record: CohortRecord, node: NodeId): Cohor
 
 /** Adopts the replicas on live nodes, so that they keep running there. */
 function withAdoptedReplicas(state: CohortState, remains: readonly NodeRemains[]): CohortState {
-  let next = state;
+  let next = remains.reduce((known, { node, held }) => withHeldAttempts(known, node, held), state);
   for (const { node, held } of remains) {
     const from = { group: state.group, specVersion: 0, line: [] };
     const stamp = stampOf(state, `held/${node}`, node);

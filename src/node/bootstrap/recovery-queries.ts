@@ -11,12 +11,12 @@ import type {
   RecoveryRequest,
   LeaderReply,
 } from "../../core/bootstrap/recovery/protocol.ts";
-import { branchOf } from "../../model/cohort/ancestry.ts";
+import { isServing } from "../../core/cohort/state.ts";
+import { handoverPrefix, branchOf } from "../../model/cohort/ancestry.ts";
 import { unreachable } from "../../model/assert.ts";
-import { shortId, type GroupId } from "../../model/ids.ts";
+import type { GroupId } from "../../model/ids.ts";
 import { pinsField } from "../../model/images/pin.ts";
 import { canonicalJson, sha256Hex } from "../../wire/encoding/digest.ts";
-import { omitUndefined } from "../../model/omit-undefined.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Transport } from "../../ports/transport.ts";
 import { pollVoters } from "../cohorts/routing/poll-voters.ts";
@@ -127,16 +127,19 @@ async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAdd
   const remains = member?.remains();
   const state = remains?.state ?? member?.state;
   const met = { kind: "met", node: peers.self, held: heldOf(promiseTable, to.deployment, group) } as const;
-  const requestId = `met/${shortId(peers.self)}/${group.slice(-12)}/${Math.floor(clock.now())}`;
+  const requestId = `${handoverPrefix(peers.self, group)}${Math.floor(clock.now())}`;
   if (state === undefined)
     return proposeTo(ports, to, { requestId, change: { ...met, from: { group, specVersion: 0, line: [] } } });
   const { spec, templateHash, pins, status } = state;
+  const attempts = [...state.promises.values()]
+    .filter(isServing)
+    .map(({ id, node }) => ({ promise: id, node }));
   const declared = {
     spec,
     templateHash,
     ...pinsField(pins.get(templateHash)),
     isDeleted: status !== "active",
-    ...omitUndefined({ job: state.job }),
+    ...(state.job && { job: state.job, attempts }),
     ...precedenceFacts(state),
   };
   // R10: the winner may have been recovered with this member's uncommitted changes. Merged again, those

@@ -27,9 +27,9 @@ export class FleetUpdates {
     this.#ports = ports;
   }
 
-  /** `isMinority` as last delivered. */
-  get isMinority(): boolean | undefined {
-    return this.#delivered?.isMinority;
+  /** The number of missing machines, as last delivered. */
+  get missingCount(): number | undefined {
+    return this.#delivered?.reach?.missing;
   }
 
   /** Returns true if only node load has changed since the last delivery. */

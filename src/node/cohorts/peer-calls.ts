@@ -125,6 +125,12 @@ async function execute(
       member.feed({ kind: "clock-answer", request: pendingCall.request, node, wallMs });
       return;
     }
+    case "ask-rival": {
+      const { group, request } = pendingCall;
+      const { hasRival = false } = await peers.call(node, methods.clock, { group }, callTimeoutMs);
+      member.feed({ kind: "rival-answer", request, node, hasRival });
+      return;
+    }
     case "ack-report": {
       const { cohort, acked, unknown } = pendingCall;
       await peers.call(node, methods.acknowledge, { cohort, acked, unknown }, callTimeoutMs);

@@ -2,6 +2,7 @@
 import { leaseDurationSchema, leaseMsSchema, loggedDurationSchema } from "../schemas/leases.ts";
 import { locksChange, locksSchema } from "../stores/locks.ts";
 import * as v from "valibot";
+import { concurrentRunsMax, parallelMax } from "../../model/jobs/job.ts";
 import { historyKinds } from "../../model/cohort/event.ts";
 import { versionOutcomes } from "../../model/views.ts";
 import { helpsSchema } from "../schemas/advice.ts";
@@ -174,6 +175,12 @@ const metChange = {
       job: v.exactOptional(jobStateSchema),
       changedMs: v.exactOptional(millisSchema),
       replacedImages: v.exactOptional(v.array(v.string())),
+      attempts: v.exactOptional(
+        v.pipe(
+          v.array(v.object({ promise: promiseIdSchema, node: idSchema })),
+          v.maxLength(parallelMax * concurrentRunsMax),
+        ),
+      ),
     }),
   ),
   held: heldSchema,

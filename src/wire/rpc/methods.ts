@@ -409,7 +409,12 @@ export const methods = {
   view: { name: "cohort.view", request: viewRequestSchema, response: viewResponseSchema },
   history: { name: "cohort.history", request: remainsRequestSchema, response: historyResponseSchema },
   runs: { name: "cohort.runs", request: groupRequestSchema, response: runsResponseSchema },
-  clock: { name: "node.clock", request: emptySchema, response: v.object({ wallMs: millisSchema }) },
+  clock: {
+    name: "node.clock",
+    /** With `group`, the response says whether the node has a member of another lineage of that deployment. */
+    request: v.object({ group: v.exactOptional(groupIdSchema) }),
+    response: v.object({ wallMs: millisSchema, hasRival: v.exactOptional(v.boolean()) }),
+  },
   excerpt: { name: "cohort.excerpt", request: excerptRequestSchema, response: excerptResponseSchema },
   promises: { name: "node.promises", request: emptySchema, response: jsonResponseSchema },
   placement: { name: "node.placement", request: emptySchema, response: nodePlacementSchema },

@@ -4,6 +4,7 @@
  * API's strict rules document exactly what this release sends.
  */
 import * as v from "valibot";
+import { runWaitKinds, type RunWait } from "../../model/jobs/run-wait.ts";
 import { machineAccesses } from "../../model/permissions/machine-access.ts";
 import { memberStatuses } from "../../model/fleet/member.ts";
 import { imageCopyStates, type ImageCopies } from "../../model/images/image-copies.ts";
@@ -239,6 +240,14 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
   } satisfies FieldsOf<RolloutView>);
 }
 
+function runWaitOf(is: ViewRules): Checked<RunWait> {
+  return is.object({
+    kind: is.word(runWaitKinds),
+    nodeName: optional(v.string()),
+    untilMs: optional(is.count),
+  } satisfies FieldsOf<RunWait>);
+}
+
 function imageCopiesOf(is: ViewRules): Checked<ImageCopies> {
   return is.object({
     nodes: described(texts, "Names of the nodes that keep a standby copy."),
@@ -264,6 +273,21 @@ function dataFieldsOf(is: ViewRules) {
   };
 }
 
+function scaleViewOf(is: ViewRules) {
+  return is.object({
+    min: is.count,
+    max: is.count,
+    cpuPercent: is.count,
+    isOverloaded: optional(described(v.literal(true), "The load requires more replicas than `max`.")),
+    loadPercent: optional(
+      described(
+        is.count,
+        "Mean CPU usage over the last minute, as a percentage of the reserved CPU. Absent in a watch.",
+      ),
+    ),
+  });
+}
+
 export function deploymentFieldsOf(is: ViewRules) {
   return {
     id: text,
@@ -287,6 +311,7 @@ export function deploymentFieldsOf(is: ViewRules) {
     ...dataFieldsOf(is),
     copies: optional(described(v.array(copiesViewOf(is)), "The copies of replicated volumes.")),
     imageCopies: optional(described(imageCopiesOf(is), "Absent if no copy is needed, and in a watch.")),
+    wait: optional(described(runWaitOf(is), "Why a job or a run-once replica waits. Absent in a watch.")),
     unplaced: described(texts, "Why replicas cannot be scheduled, one line per reason."),
     obstacles: optional(
       described(
@@ -306,20 +331,7 @@ export function deploymentFieldsOf(is: ViewRules) {
       ),
     ),
     job: optional(jobViewOf(is)),
-    scale: optional(
-      is.object({
-        min: is.count,
-        max: is.count,
-        cpuPercent: is.count,
-        isOverloaded: optional(described(v.literal(true), "The load requires more replicas than `max`.")),
-        loadPercent: optional(
-          described(
-            is.count,
-            "Mean CPU usage over the last minute, as a percentage of the reserved CPU. Absent in a watch.",
-          ),
-        ),
-      }),
-    ),
+    scale: optional(scaleViewOf(is)),
     conflicts: optional(
       described(
         v.array(is.object({ atMs: is.count, cause: text, helps: is.helps })),

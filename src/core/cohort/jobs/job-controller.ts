@@ -4,13 +4,16 @@
  */
 import { causeText } from "../../../model/causes/cause.ts";
 import { pausesRun, type Calendar, type JobSpec } from "../../../model/jobs/job.ts";
-import { activeRuns, type JobState } from "../../../model/jobs/job-state.ts";
+import type { RunWait } from "../../../model/jobs/run-wait.ts";
+import { activeRuns, type JobState, type Task } from "../../../model/jobs/job-state.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { desiredReplicas } from "../../../model/deployment/replica-count.ts";
 import type { Instant } from "../../machine.ts";
 import { lossOf } from "../fleet.ts";
 import type { Leases } from "../leader/leases.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
+import type { PromiseId } from "../../../model/ids.ts";
+import { PartitionGuard } from "./partition-guard.ts";
 import { isOccupying } from "../state.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import type { DueChange, JobTimeout } from "./commands.ts";
@@ -30,15 +33,22 @@ const correctionMs = 3 * 3_600_000;
 
 export class JobController {
   readonly clock = new VotersClock();
+  readonly guard = new PartitionGuard();
   readonly #calendar: Calendar;
   readonly #timers: RunTimers;
-  /** End of each try's backoff. A new leader restarts the backoff. */
+  /** End of each try's backoff. */
   #pauses = new Map<string, Instant>();
+  #hasWork = false;
   #deadline: Instant | undefined;
 
   constructor(calendar: Calendar, timers: RunTimers) {
     this.#timers = timers;
     this.#calendar = calendar;
+  }
+
+  /** The reason why the job starts nothing, unless it has nothing to start. */
+  get wait(): RunWait | undefined {
+    return this.#hasWork ? this.guard.wait : undefined;
   }
 
   deadline(): Instant | undefined {
@@ -52,32 +62,75 @@ export class JobController {
   ): void {
     const { state } = step;
     this.#deadline = undefined;
-    breakLost(step, leases);
+    this.guard.advance(step);
+    const foreign = activeRuns(job).flatMap(({ number, tasks }) =>
+      this.guard.isOwnRun(number) ? [] : tasks,
+    );
+    this.#hasWork = foreign.length > 0 || (job.plan !== undefined && state.spec.job?.paused !== true);
+    this.#breakLost(step, leases, new Set(foreign.flatMap(({ promise }) => promise ?? [])));
     const ready = pausesRun(state.spec.job) ? [] : this.#tasksToStart(step, job);
     // The scheduler places one template at a time. The newest comes first, because it may correct the others.
     const templateHash = ready.at(-1)?.templateHash ?? job.work?.templateHash ?? state.templateHash;
     const slots = ready.filter((task) => task.templateHash === templateHash).map(({ slot }) => slot);
     const template = state.templates.get(templateHash) ?? state.spec.template;
-    const ofRun = { ...step, state: { ...state, templateHash, spec: { ...state.spec, template } } };
+    const guarded = this.guard.guarding(
+      step,
+      (change) =>
+        (change.kind === "due" && change.runMs !== undefined) ||
+        (change.kind === "award" &&
+          change.awards.some(({ replica }) => foreign.some(({ slot }) => slot === replica))),
+    );
+    const ofRun = { ...guarded, state: { ...state, templateHash, spec: { ...state.spec, template } } };
     scheduler.advance(ofRun, slots);
-    this.#keepTime(step, job);
-    for (const part of [scheduler, leases, this.clock])
+    this.#keepTime(guarded, job);
+    for (const part of [scheduler, leases, this.clock, this.guard])
       this.#deadline = earlier(this.#deadline, part.deadline());
   }
 
-  #tasksToStart({ state, now }: LeaderStep, job: JobState) {
+  /**
+   * Breaks the promises of nodes that count as dead (`isLost`), and those that their nodes no longer have. For an
+   * exclusive job, a promise is broken only after its lease expires. The other side of a partition may know the
+   * results of the `shared` promises.
+   */
+  #breakLost(plain: LeaderStep, leases: Leases, shared: ReadonlySet<PromiseId>): void {
+    const step = this.guard.guarding(
+      plain,
+      (change) => change.kind === "break" && change.promises.some((id) => shared.has(id)),
+    );
+    const mayBreak = (id: PromiseId): boolean => !this.guard.isHolding || !shared.has(id);
+    const forgotten = leases.advance(step).filter(mayBreak);
+    if (step.isInFlight("break")) return;
+    const lost = [...step.state.promises.values()].filter(
+      (one) => isOccupying(one) && step.isLost(one.node) && !step.isLeased(one.id) && mayBreak(one.id),
+    );
+    for (const [node, promises] of Map.groupBy(lost, (one) => one.node))
+      step.propose({ kind: "break", promises: promises.map(({ id }) => id), ...lossOf(step.fleet, node) });
+    if (forgotten.length > 0)
+      step.propose({ kind: "break", promises: forgotten, reason: causeText("replica-gone") });
+  }
+
+  #tasksToStart(step: LeaderStep, job: JobState) {
+    const { state, now } = step;
     const idle = activeRuns(job).flatMap(({ number, templateHash, tasks }) =>
       tasks
         .filter(({ promise }) => promise === undefined)
-        .map((task) => ({ ...task, templateHash, key: `${number}/${task.completion}/${task.failed}` })),
+        .map((task) => ({
+          ...task,
+          number,
+          templateHash,
+          key: `${number}/${task.completion}/${task.failed}`,
+        })),
     );
-    this.#pauses = new Map(idle.map(({ key, pauseMs = 0 }) => [key, this.#pauses.get(key) ?? now + pauseMs]));
+    this.#pauses = new Map(
+      idle.map((task) => [task.key, this.#pauses.get(task.key) ?? pauseEndOf(step, task)]),
+    );
     for (const until of this.#pauses.values())
       if (until > now) this.#deadline = earlier(this.#deadline, until);
     const held = [...state.promises.values()].filter(isOccupying);
     // Start nothing while a replica of the previous run is still stopping, in any slot.
     if (held.some(({ stage, phase }) => stage === "releasing" && phase !== "completed")) return [];
     return idle
+      .filter(({ number }) => !this.guard.isHolding || this.guard.isOwnRun(number))
       .filter(({ key }) => (this.#pauses.get(key) ?? now) <= now)
       .filter(({ slot }) => !held.some(({ replica }) => replica === slot));
   }
@@ -85,8 +138,10 @@ export class JobController {
   #keepTime(step: LeaderStep, job: JobState): void {
     const { now, state } = step;
     const { schedule, paused } = state.spec.job ?? {};
+    // The first `due` entry only sets the next due time.
+    const isHeld = paused === true || (this.guard.isHolding && job.plan !== undefined);
     const settings =
-      desiredReplicas(state) > 0 && schedule !== undefined && !paused ? state.spec.job : undefined;
+      desiredReplicas(state) > 0 && schedule !== undefined && !isHeld ? state.spec.job : undefined;
     if ((["due", "too-late", "job-timeout"] as const).some(step.isInFlight)) return this.clock.cancel();
     const all = timeoutsOf(state);
     const isOver = (one: Timeout): boolean => this.#timers.dueAt(one) <= now;
@@ -141,6 +196,16 @@ export class JobController {
   }
 }
 
+/**
+ * Returns the end of a task's backoff, which counts from the release of its failed try in the history. A wrong
+ * clock can shorten the backoff, but cannot extend it.
+ */
+function pauseEndOf({ state, now, wallMs }: LeaderStep, { slot, pauseMs = 0 }: Task): Instant {
+  if (pauseMs === 0) return now;
+  const failure = state.history.findLast(({ kind, replica }) => kind === "releasing" && replica === slot);
+  return now + pauseMs - Math.max(0, wallMs - (failure?.atMs ?? wallMs));
+}
+
 /** Returns the entry for a timeout that has passed, if there is one. */
 function timeoutEntry(
   timeouts: readonly Timeout[],
@@ -167,20 +232,4 @@ function startDeadlines(
   return job.runs
     .filter((run) => isOpen(run) && run.cause === "schedule" && isUnstarted(job, run))
     .map(({ number, dueMs }) => ({ run: number, atMs: dueMs + startWithinMs + 1 }));
-}
-
-/**
- * Breaks the promises of nodes that count as dead (`isLost`). For an exclusive job, a promise is broken only
- * after its lease expires.
- */
-function breakLost(step: LeaderStep, leases: Leases): void {
-  const forgotten = leases.advance(step);
-  if (step.isInFlight("break")) return;
-  const lost = [...step.state.promises.values()].filter(
-    (one) => isOccupying(one) && step.isLost(one.node) && !step.isLeased(one.id),
-  );
-  for (const [node, promises] of Map.groupBy(lost, (one) => one.node))
-    step.propose({ kind: "break", promises: promises.map(({ id }) => id), ...lossOf(step.fleet, node) });
-  if (forgotten.length > 0)
-    step.propose({ kind: "break", promises: forgotten, reason: causeText("replica-gone") });
 }

@@ -83,6 +83,17 @@ class Log {
     });
   }
 
+  /** Like `meet`, with the field that makes this lineage continue the other's runs. */
+  join({ state: { group, spec, templateHash, job }, serving }: Log): void {
+    const attempts = serving.map(({ id, node }) => ({ promise: id, node }));
+    const declared = { spec, templateHash, isDeleted: false, job: defined(job, "its runs"), attempts };
+    this.write({ kind: "met", node: "b", from: { group, specVersion: 1, line: [] }, declared, held: [] });
+  }
+
+  fork(): Log {
+    return Object.assign(new Log({}), { state: recoveredState(this.state, recovered) });
+  }
+
   declare(templateHash: string): void {
     this.write({ kind: "declare", spec: this.state.spec, templateHash, createOnly: false });
   }
@@ -431,4 +442,38 @@ test("a job expires after its result, but not while it is stopped or runs again"
   expect(statusLater()).toBe("active");
   log.attempt(0);
   expect(statusLater()).toBe("deleting");
+});
+
+test("a merge takes the other lineage's result only with `attempts`", () => {
+  const log = new Log({});
+  log.attempt();
+  const other = log.fork();
+  other.report(0);
+  log.meet(other);
+  expect(log.results).toEqual(["ok", "working"]);
+  log.join(other);
+  expect([log.state.job?.work, log.results.at(-1)]).toEqual([undefined, "ok"]);
+});
+
+test("a merge adopts a run that only the other lineage has started, and repeating it changes nothing", () => {
+  const log = scheduled();
+  const other = log.fork();
+  other.due(100);
+  other.attempt();
+  for (const _ of [1, 2]) {
+    log.join(other);
+    expect(log.state.job?.runs).toMatchObject([{ result: "working", tries: 1 }]);
+    expect(log.serving.map(({ id }) => id)).toEqual(other.serving.map(({ id }) => id));
+  }
+  log.report(0);
+  expect(log.results).toEqual(["ok"]);
+});
+
+test("a merge keeps an attempt that the other lineage has only lost sight of", () => {
+  const log = new Log({});
+  log.attempt();
+  const [other, promises] = [log.fork(), log.serving.map(({ id }) => id)];
+  other.write({ kind: "break", promises, reason: asCause("") });
+  log.join(other);
+  expect(log.state.job?.work?.tasks).toMatchObject([{ promise: promises[0], failed: 0 }]);
 });

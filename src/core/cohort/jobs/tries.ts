@@ -17,7 +17,7 @@ import { amendActiveRun, amendRun, closeRun, jobOf, runOf, settingsOf } from "./
 import { defaultHostname } from "../../../model/deployment/dns-label.ts";
 
 /** Maximum number of nodes recorded for a run. The most recent ones are kept. */
-const nodesMax = 32;
+export const nodesMax = 32;
 
 type TryEnd =
   | { readonly result: "ok" | "refused" }

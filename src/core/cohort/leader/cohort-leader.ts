@@ -20,6 +20,7 @@ import { PendingCalls, nodesToReload } from "./pending-calls.ts";
 import { nodeName, type KnownFleet } from "../fleet.ts";
 import { JobController } from "../jobs/job-controller.ts";
 import type { RunTimers } from "../jobs/run-timers.ts";
+import type { AwaitedNodes } from "./awaited-nodes.ts";
 import { Leases } from "./leases.ts";
 import { ForgottenDataNodes } from "../scheduling/forgotten-data-nodes.ts";
 import { Reinstatement } from "../scheduling/reinstatement.ts";
@@ -100,6 +101,7 @@ export class CohortLeader {
       readonly policy: PlacementPolicy;
       readonly calendar: Calendar;
       readonly runTimers: RunTimers;
+      readonly awaitedNodes: AwaitedNodes;
       readonly proposals: Proposals;
       readonly canHash: boolean;
       readonly proposeChange: (change: VoterChange) => number;
@@ -131,6 +133,7 @@ export class CohortLeader {
         scheduler: this.#scheduler,
         dependencies: this.#dependencies,
         jobs: this.jobs,
+        awaitedNodes: ports.awaitedNodes,
         leases: this.#leases,
         reinstatement: this.#reinstatement,
         balance: this.balance,
@@ -246,8 +249,9 @@ export class CohortLeader {
       serving.filter((promise) => isOver(promise) && promise.phase !== "completed"),
     );
     const gone = serving.filter((promise) => !isOver(promise)).map(({ id }) => id);
-    for (const id of gone) if (step.isLeased(id)) this.#leases.missing(id);
-    const lost = gone.filter((id) => !step.isLeased(id));
+    // Another lineage may have the result of a job's attempt, so the job controller decides.
+    const lost = step.state.job === undefined ? gone.filter((id) => !step.isLeased(id)) : [];
+    for (const id of gone) if (!lost.includes(id)) this.#leases.missing(id);
     if (lost.length > 0)
       step.propose({
         kind: "break",

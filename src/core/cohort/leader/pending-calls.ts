@@ -18,6 +18,8 @@ import { reloadedConfigs } from "../../../model/storage/config.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { CohortCommand } from "../log/commands.ts";
 import { ownConfigsBytesMax, reloadedOwnConfigs } from "../../../model/storage/own-config.ts";
+import { silenceWaitMs } from "../../../model/jobs/run-wait.ts";
+import { isOpenAttempt } from "./awaited-nodes.ts";
 import { deathField } from "./returning-nodes.ts";
 import { withCurrentSets } from "../../../model/storage/config-set.ts";
 
@@ -140,7 +142,8 @@ export class PendingCalls {
     for (const [to, waiting] of byNode) {
       const overdue = waiting.filter((promise) => {
         const sent = this.#awards.get(promise.id);
-        const isOverdue = sent !== undefined && step.now >= sent.firstAt + step.options.awardTimeoutMs;
+        const timeoutMs = isOpenAttempt(step.state, promise) ? silenceWaitMs : step.options.awardTimeoutMs;
+        const isOverdue = sent !== undefined && step.now >= sent.firstAt + timeoutMs;
         return isOverdue && !step.isLeased(promise.id);
       });
       if (overdue.length > 0 && !step.isInFlight("break"))

@@ -24,7 +24,7 @@ import { isAvailable, isOccupying, type PromiseRecord, isServing } from "../stat
 import { Trial } from "../versions/trial.ts";
 import { earlier, type Controller, type LeaderStep } from "./leader-step.ts";
 import { watchVersion } from "../versions/version-watch.ts";
-import { RebootingNodes } from "./rebooting-nodes.ts";
+import type { AwaitedNodes } from "./awaited-nodes.ts";
 import { proposeEarlyBreaks, slotsUnderOldLease } from "../storage/early-break.ts";
 import { isStopInFlight, type Disruptions } from "../scheduling/disruptions.ts";
 import { OrderedStarts } from "../scheduling/ordered-slots.ts";
@@ -39,6 +39,7 @@ interface Parts {
   readonly scheduler: Scheduler;
   readonly dependencies: DependencyTracker;
   readonly jobs: JobController;
+  readonly awaitedNodes: AwaitedNodes;
   readonly leases: Leases;
   readonly reinstatement: Reinstatement;
   readonly balance: Balance;
@@ -53,7 +54,6 @@ export class ReplicaController implements Controller {
   readonly #succession = new ReplacementController();
   readonly #evictions = new Evictions();
   readonly #starts = new OrderedStarts();
-  readonly #rebooting = new RebootingNodes();
   readonly #writers = new SingleWriters();
   /** The empty slots are being filled with the last working version. */
   #isRepairing = false;
@@ -69,8 +69,8 @@ export class ReplicaController implements Controller {
   }
 
   advance(step: LeaderStep): void {
-    this.#reconcile(this.#rebooting.advance(step));
-    this.#waitFor(this.#rebooting);
+    this.#reconcile(this.#parts.awaitedNodes.advance(step));
+    this.#waitFor(this.#parts.awaitedNodes);
   }
 
   #reconcile(step: LeaderStep): void {

@@ -13,6 +13,7 @@ import { isSameVersion } from "../../../model/deployment/spec-version.ts";
 import { keepsData } from "../../../model/deployment/template.ts";
 import type { UserChange, OtherDeclaration, RequestStamp } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
+import { joinRuns } from "../jobs/joined-runs.ts";
 import { mergeJob } from "../jobs/recovery.ts";
 import { applyEverywhereSlots } from "../scheduling/everywhere.ts";
 import { isWantedSlot, wantedSlots } from "../slots.ts";
@@ -74,8 +75,9 @@ export function applyLineageMerge(
     ...omitUndefined({ handover: merged }),
   };
   if (from.group !== draft.base.group) draft.relations = withMerged(draft.relations, known);
+  if (declared !== undefined) joinRuns(draft, declared);
   mergeJob(draft, from, declared?.job, keepsRuns);
-  // A job's replicas are not adopted, because each is an attempt of a run in the other lineage.
+  // A job's replicas are adopted only with their runs.
   if (workloadOf(draft.spec).kind === "job") return;
   if (addsSlots === true) addSlots(draft, held);
   for (const one of held) adoptReplica(draft, node, one);

@@ -64,6 +64,8 @@ export interface OtherDeclaration {
   readonly changedMs?: number;
   /** The images of each former version whose data a later version has opened. */
   readonly replacedImages?: readonly string[];
+  /** The promises of the job's current attempts. Also the flag that makes the winner continue the runs. */
+  readonly attempts?: readonly { readonly promise: PromiseId; readonly node: NodeId }[];
 }
 
 type RequestedChange =

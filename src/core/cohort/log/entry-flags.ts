@@ -25,6 +25,7 @@
  * | `keepsOutcomes`    | `met`              | records a conflicting version as `replaced`, even if that version ran   |
  * | `addsSlots`        | `met`              | adds no slots for the replicas of an `everywhere` deployment            |
  * | `keepsRuns`        | `met`              | keeps fewer runs of the other lineages                                  |
+ * | `attempts`         | `met`              | takes neither the results nor the attempts of the other lineage's runs  |
  * | `keepsRuns`        | `move`             | releases a replica that runs once                                       |
  * | `fencesByEpoch`    | `locks`            | takes the first fence of an epoch from the wall clock                   |
  * | `isExact`          | `job-timeout`      | also applies all timeouts with earlier timestamps                       |
@@ -81,7 +82,7 @@ export function asLogged(
   if (change.kind === "met" && state !== undefined) {
     const slots = isEverywhere(state.spec.place) ? ({ addsSlots: true } as const) : {};
     const runs = state.job && ({ keepsRuns: true } as const);
-    const met = { ...withoutRotation(change, state), ...flags, ...slots, ...runs };
+    const met = { ...withoutRotation(withKnownAttempts(change, fleet), state), ...flags, ...slots, ...runs };
     return met.declared === undefined ? met : { ...met, comparesSettings: true, keepsOutcomes: true };
   }
   if (change.kind === "configs") return { ...change, ...flags, keepsLoaded: true };
@@ -128,6 +129,16 @@ export function conflictFlags(
 function endsConflicts(state: CohortState, change: UserChange, by: string | undefined): boolean {
   if (state.conflicts === undefined || !endingKinds.has(change.kind)) return false;
   return !isProgramName(by) || (change.kind === "declare" && !hasVersion(state, change.templateHash));
+}
+
+/** The losing lineage's node adds `attempts`, which a voter on an older release would ignore. */
+function withKnownAttempts<Met extends Extract<UserChange, { kind: "met" }>>(
+  change: Met,
+  fleet: KnownFleet,
+): Met {
+  if (change.declared === undefined || outdatedNodeNames(fleet, 7).length === 0) return change;
+  const { attempts: _attempts, ...declared } = change.declared;
+  return { ...change, declared };
 }
 
 /** Returns the flags of a rollback that must check whether `start-first` suits the restored template. */

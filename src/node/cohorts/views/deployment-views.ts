@@ -237,7 +237,7 @@ export function deploymentView(
   fleet: FleetView,
   leader: NodeId | undefined,
   freshness: Freshness,
-  { loadPercent, imageCopies, isOnFirstTrial = false, trialsLeftMs }: LeaderFacts = {},
+  { loadPercent, imageCopies, wait, isOnFirstTrial = false, trialsLeftMs }: LeaderFacts = {},
 ): DeploymentView {
   const promises = [...state.promises.values()];
   const { obstacles, helps } = state.unplaced;
@@ -269,7 +269,7 @@ export function deploymentView(
       nameOf: (node) => nodeNameOf(fleet, node),
       isUp: (node) => mayRespond(fleet, node),
     }),
-    ...omitUndefined({ imageCopies, conflicts: state.conflicts }),
+    ...omitUndefined({ imageCopies, wait, conflicts: state.conflicts }),
     unplaced: state.unplaced.reasons,
     ...(obstacles === undefined ? {} : { obstacles, why: unschedulableReasonsOf(state, obstacles, fleet) }),
     ...helpsField(helps),

@@ -8,7 +8,7 @@ import { memoize } from "./memoize.ts";
 export function currentSnapshot(
   membership: Membership,
   discovery: Discovery,
-  own: () => OwnState & Pick<Members, "isMinority">,
+  own: () => OwnState & Pick<Members, "isMinority" | "reach">,
 ): () => Members {
   const partial = discovery.isPartial
     ? { behind: (version: number) => discovery.behind(version) }
@@ -16,7 +16,7 @@ export function currentSnapshot(
   const lastSeenMs = (id: string): number | undefined => membership.deaths.of(id).heardMs;
   return memoize(
     () => {
-      const { condition, maintenance, labelsAndTaints, forgotten, off, isMinority } = own();
+      const { condition, maintenance, labelsAndTaints, forgotten, off, isMinority, reach } = own();
       const { eventCount, subscribed } = membership;
       return [
         membership.members(),
@@ -29,6 +29,8 @@ export function currentSnapshot(
         forgotten.length,
         off,
         isMinority,
+        reach?.reached,
+        reach?.missing,
       ];
     },
     () => {
@@ -38,9 +40,9 @@ export function currentSnapshot(
         .flatMap(({ id, name, meta: { shutdown } }) =>
           shutdown !== undefined && membership.record(id) === undefined ? { id, name, shutdown } : [],
         );
-      const { isMinority, ...state } = own();
+      const { isMinority, reach, ...state } = own();
       const lists = fleetSnapshot(membership.members(), { ...state, lastSeenMs, pending });
-      return { ...lists, shutDown, isMinority, partial };
+      return { ...lists, shutDown, isMinority, reach, partial };
     },
   );
 }

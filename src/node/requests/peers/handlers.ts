@@ -142,7 +142,6 @@ function installTableHandlers(ports: HandlerPorts): void {
 
 function installCohortHandlers(ports: HandlerPorts): void {
   const { peers, cohortMembers, turn, directory } = ports;
-  peers.handle(methods.clock, () => ({ wallMs: Math.max(0, Math.round(ports.clock.wallMs())) }));
   peers.handle(methods.cohortOf, async (_from, { deployment, witnesses: wanted, reserve }) => {
     if (reserve !== undefined) await ports.reservations.add(reserve);
     const reservations = [...ports.reservations.of(deployment)];
@@ -250,6 +249,12 @@ async function waitForReports(clock: Clock, member: CohortMember): Promise<void>
 }
 
 function installViewHandlers({ peers, cohortMembers, view, ownPromises, logger, clock }: HandlerPorts): void {
+  peers.handle(methods.clock, (_from, { group }) => {
+    const wallMs = Math.max(0, Math.round(clock.wallMs()));
+    if (group === undefined) return { wallMs };
+    const states = cohortMembers.allOf(deploymentOf(group)).flatMap(({ state }) => state ?? []);
+    return { wallMs, hasRival: states.some((one) => one.group !== group && one.status === "active") };
+  });
   peers.handle(methods.view, async (_from, { group, what, confirmMs }) => {
     const member = await cohortMembers.joined(group);
     if (what === "deployment" && member !== undefined) await waitForReports(clock, member);
