@@ -1,4 +1,4 @@
-/** What the remaining machines can do once the lost ones are confirmed to be off. */
+/** The remaining machines are fully usable once the lost ones are confirmed to be off. */
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";

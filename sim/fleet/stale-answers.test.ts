@@ -365,7 +365,7 @@ test("the errors of a store whose every copy was lost in a restore lead to its r
   ])
     expect([words, (await muster(other, `store ${words}`)).errors]).toEqual([
       words,
-      expect.stringContaining("muster recover --lost-are-off"),
+      expect.stringContaining("muster store recover default/flags --lost-are-off"),
     ]);
   const recover = "store recover default/flags --lost-are-off";
   expect((await muster(other, recover)).errors).toContain("--even-empty");
