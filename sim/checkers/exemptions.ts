@@ -20,6 +20,7 @@ export const exemptions = {
   "ended lineage revived by a restore": { row: deployments, voidedBy: restore },
   "cohort lost in a restore": { row: deployments, voidedBy: restore },
   "no rollback without a spare voter": { row: deployments, voidedBy: restore },
+  "no fault right after a rollback": { row: deployments, voidedBy: restore },
   "no second restore": { row: deployments, voidedBy: restore },
   "second instance after a restore": { row: "Exclusive deployments", voidedBy: "As for locks" },
   "store rolled back by a restore": { row: "Store values", voidedBy: restore },

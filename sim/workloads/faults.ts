@@ -205,9 +205,9 @@ export class Faults {
 
   /** A rolled-back node does not count toward a quorum until it has caught up, so serious faults wait. */
   #isAllowed(fault: Feature): boolean {
-    return (
-      !this.#isOver && (harmless.has(fault) || this.#world.clock.now() >= this.#rolledBackAt + restoreMs)
-    );
+    if (this.#isOver) return false;
+    const isCatchingUp = this.#world.clock.now() < this.#rolledBackAt + restoreMs;
+    return harmless.has(fault) || !isExempt("no fault right after a rollback", isCatchingUp);
   }
 
   #record(fault: Feature): void {

@@ -175,7 +175,8 @@ export class Faults {
       return problem && `Y4: ${problem}`;
     };
     if (fleet.isWhole && !(await fleet.eventually(lacksVoters))) return false;
-    if (this.#size > 1 && !(await world.until(() => canSpare(world, old), settleMs, 1_000))) return false;
+    const isNeeded = this.#size > 1 && !(await world.until(() => canSpare(world, old), settleMs, 1_000));
+    if (isExempt("no loss without a spare voter", isNeeded)) return false;
     if (how === "leave") {
       world.leave(old);
       if (!(await world.until(() => old.isGone, 4 * settleMs, 1_000))) return false;
