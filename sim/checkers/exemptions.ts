@@ -36,7 +36,10 @@ export const exemptions = {
   "old replica kept without capacity": { row: "Replicas", voidedBy: "A lack of capacity" },
   "image of a run-once replica": { row: "Replicas", voidedBy: "A replica with `restart: never`" },
   "route of a paused agent": { row: "Routes", voidedBy: "An agent that is paused or down" },
-  "run on both sides of a partition": { row: "Runs of jobs", voidedBy: "A partition" },
+  "run on both sides of a partition": {
+    row: "Runs of jobs",
+    voidedBy: "a partition that begins at the instant of a start",
+  },
   "copy given up by a user": { row: volumes, voidedBy: "A command that abandons a copy" },
   "copy forked by a restore": { row: volumes, voidedBy: restoreOfCopy },
   "damaged copy": { row: volumes, voidedBy: "Silent damage" },
