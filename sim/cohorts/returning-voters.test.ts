@@ -94,6 +94,17 @@ test("a scale that changes nothing on the survivor wins over a change that was n
   });
 });
 
+test("a change that was never committed loses although its leader's clock is an hour ahead", async () => {
+  await inFleet(3, async (fleet) => {
+    const { lost, survivor } = await loseVoters(fleet, false);
+    survivor.skewMs -= 3_600_000;
+    await fleet.world.run(2_000);
+    await fleet.write(2, survivor);
+    for (const node of lost) await fleet.world.startAgent(node);
+    expect((await fleet.settled()).spec.replicas).toBe(2);
+  });
+});
+
 test("the survivor's change wins over a deletion that was never committed", async () => {
   await inFleet(3, async (fleet) => {
     const { lost, survivor } = await loseVoters(fleet, false, "delete");

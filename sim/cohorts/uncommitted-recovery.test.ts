@@ -6,7 +6,7 @@ import { cut, inFleet, key } from "./recovery-fleet.ts";
 const uncommitted = 4;
 
 // The lists are the replica counts that each side accepts after the recovery. A majority that has restarted
-// yields to the recovered cohort, which adopts its later change.
+// yields to the recovered cohort, which adopts its change over one that was never committed.
 test.each([
   { minority: [], majority: [], restarts: false, wins: uncommitted, conflicts: [] },
   { minority: [5], majority: [], restarts: false, wins: 5, conflicts: [] },
@@ -15,10 +15,10 @@ test.each([
   { minority: [5], majority: [2], restarts: false, wins: 2, conflicts: [5] },
   { minority: [], majority: [1, 2], restarts: false, wins: 2, conflicts: [uncommitted] },
   { minority: [], majority: [2], restarts: true, wins: 2, conflicts: [uncommitted] },
-  { minority: [5], majority: [2], restarts: true, wins: 2, conflicts: [5] },
+  { minority: [5], majority: [2], restarts: true, wins: 5, conflicts: [2] },
   // In a larger fleet, the old leader is no member of the recovered cohort.
   { nodes: 7, minority: [], majority: [2], restarts: true, wins: 2, conflicts: [uncommitted] },
-  { nodes: 7, minority: [5], majority: [2], restarts: true, wins: 2, conflicts: [5] },
+  { nodes: 7, minority: [5], majority: [2], restarts: true, wins: 5, conflicts: [2] },
   { nodes: 7, minority: [5], majority: [], restarts: true, wins: 5, conflicts: [] },
 ])(
   "each side's change wins or is a conflict: %j",

@@ -7,12 +7,12 @@ import { restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
 import { precedenceFacts } from "../../core/cohort/lineages/precedence.ts";
 import type {
   RecoveryResponse,
-  CohortAddress,
   RecoveryRequest,
   LeaderReply,
 } from "../../core/bootstrap/recovery/protocol.ts";
 import { isServing } from "../../core/cohort/state.ts";
 import { handoverPrefix, branchOf } from "../../model/cohort/ancestry.ts";
+import { isDescendant, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { GroupId } from "../../model/ids.ts";
 import { pinsField } from "../../model/images/pin.ts";
@@ -121,7 +121,7 @@ async function waitForFleet(
     await pause(clock, settlePauseMs);
 }
 
-async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAddress): Promise<LeaderReply> {
+async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortRecord): Promise<LeaderReply> {
   const { cohortMembers, promiseTable, peers, clock } = ports;
   const member = cohortMembers.get(group);
   const remains = member?.remains();
@@ -140,7 +140,7 @@ async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAdd
     ...pinsField(pins.get(templateHash)),
     isDeleted: status !== "active",
     ...(state.job && { job: state.job, attempts }),
-    ...precedenceFacts(state),
+    ...precedenceFacts(state, isDescendant(to, group)),
   };
   // R10: the winner may have been recovered with this member's uncommitted changes. Merged again, those
   // changes would conflict with the winner's later changes.

@@ -132,7 +132,7 @@ export type RecoveryRequest =
       readonly isPatient?: true;
     }
   /** Send the local member's spec and the group's local replicas to the leader of `to`. */
-  | { readonly kind: "hand-over"; readonly to: CohortAddress }
+  | { readonly kind: "hand-over"; readonly to: CohortRecord }
   /** Ask the leader of the record's cohort to apply the record's spec again. */
   | { readonly kind: "remind"; readonly record: CohortRecord; readonly requestId: string }
   | {

@@ -24,14 +24,26 @@ const specChanges = [
   "rollback",
 ] as const;
 
-/** Returns the facts about a lineage's past that the winner's leader needs. */
-export function precedenceFacts(state: CohortState): Pick<OtherDeclaration, "changedMs" | "replacedImages"> {
+const reactions: ReadonlySet<string> = new Set(["awarded", "replacing", "releasing"]);
+
+/**
+ * Returns the facts about a lineage's past that the winner's leader needs. If the winner was recovered from this
+ * lineage (`isAncestor`), a change that may never have been committed has no time, so it loses whatever the clocks say.
+ */
+export function precedenceFacts(
+  state: CohortState,
+  isAncestor = false,
+): Pick<OtherDeclaration, "changedMs" | "replacedImages"> {
   const replacedImages = (state.rollout?.former ?? [])
     .filter((former) => former.outcome !== "failed" && hasNewerData(state, former))
     .map(({ template, templateHash }) => imagesKey(template, state.pins.get(templateHash)))
     .filter((images) => images !== currentImages(state));
+  const at = state.history.findLastIndex(isUserChange);
+  // A leader acts only on a committed change.
+  const next = state.history.slice(at).find(({ kind }) => kind === "steward" || reactions.has(kind));
+  const isDoubtful = isAncestor && (next === undefined || next.kind === "steward");
   return {
-    ...omitUndefined({ changedMs: state.history.findLast(isUserChange)?.atMs }),
+    ...omitUndefined({ changedMs: isDoubtful ? undefined : state.history[at]?.atMs }),
     ...(replacedImages.length > 0 && { replacedImages }),
   };
 }
@@ -53,7 +65,9 @@ export function preferredSpec(
   );
   const isInterrupted = last === undefined || !isUserChange(last);
   const isAncestor = state.relations?.line.some((one) => one.group === group) === true;
-  return (isInterrupted || isAncestor) && (other.changedMs ?? -Infinity) > changedMs ? "other" : undefined;
+  const isShared = state.history.some(({ atMs }) => atMs === other.changedMs);
+  const isLater = !isShared && (other.changedMs ?? -Infinity) > changedMs;
+  return (isInterrupted || isAncestor) && isLater ? "other" : undefined;
 }
 
 function isUserChange({ actor, cause }: HistoryEvent): boolean {
