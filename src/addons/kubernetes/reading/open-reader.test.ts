@@ -103,13 +103,19 @@ test("watches share one watch of the fleet, and follow replacements and new name
   expect(watch.mock.calls.filter(([, signal]) => !signal.aborted).length).toBeLessThan(2);
 });
 
-test("a Deployment without a probe is not complete while its version is on trial", async () => {
+test.each([
+  ["Deployment", "availableReplicas"],
+  ["StatefulSet", "updatedReplicas"],
+])("a %s without a probe is not complete while its version is on trial", async (kind, field) => {
   await using one = await harness(1, { hasFullTrial: true });
-  await one.watch("Deployment");
-  const status = async () => JSON.parse(await one.list("Deployment")).items[0].status;
+  await one.watch(kind);
   const beganMs = one.node.world.clock.now();
-  await one.node.muster("apply -f -", deployment("web"));
-  await waitFor("the replica is available", async () => (await status()).availableReplicas === 1);
+  const { code } = await one.node.muster("apply -f -", deployment("web").replace("Deployment", kind));
+  expect(code).toBe(0);
+  await waitFor("the rollout is complete", async () => {
+    const { status } = JSON.parse(await one.list(kind)).items[0];
+    return status.readyReplicas === 1 && status[field] === 1;
+  });
   expect(one.node.world.clock.now() - beganMs).toBeGreaterThan(5_000);
 });
 

@@ -81,6 +81,8 @@ function countsOf(workload: Workload, { replicas, ready, updated, available }: P
   if (object.kind === "StatefulSet")
     return {
       ...counts,
+      // kubectl and Helm ignore a StatefulSet's available replicas.
+      ...(ready === desired && available < ready && { updatedReplicas: Math.min(updated, available) }),
       currentReplicas: old.length || updated,
       currentRevision: versionName(workload, findVersion(workload, old[0]?.templateHash)),
       updateRevision: versionName(workload, current),
