@@ -313,7 +313,7 @@ test("a crash-looping replica does not count as running, and a timeout reports i
     return seen;
   };
   using _clock = holdClockUntilSecondPoll();
-  const { code, errors } = await muster("scale job 1 --wait --timeout 1s");
+  const { code, errors } = await muster("rollout resume job --wait --timeout 1s");
   expect(code).toBe(4);
   expect(errors).toMatch(/ 0 of 1 replica running; .*restarted \d+ times\n/);
 });
