@@ -12,6 +12,7 @@ import {
   put,
   write,
 } from "../cohorts/ledger-harness.ts";
+import { takeUsedExemptions } from "./exemptions.ts";
 import { agentOf, closeWorld, world } from "../storage/harness.ts";
 
 afterEach(closeWorld);
@@ -92,7 +93,9 @@ test.each([
     await write(world.node(1), "r2", "delete");
     await write(world.node(3), "r3", "scale");
     await heal();
+    takeUsedExemptions();
     expect(await lostWrites()).toEqual([...lost]);
+    expect(takeUsedExemptions()).toEqual([]);
   },
 );
 

@@ -5,6 +5,7 @@ import { hasDynamicReplicaCount } from "../../src/model/deployment/spec-version.
 import { deploymentName } from "../../src/model/deployment/spec.ts";
 import type { GroupId } from "../../src/model/ids.ts";
 import { isDocument } from "../../src/model/storage/document.ts";
+import { lostSpec } from "../../src/node/bootstrap/discarded-changes.ts";
 import type { LogFields } from "../../src/ports/logger.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { LoggedCommand, LogReader } from "./logs.ts";
@@ -31,8 +32,10 @@ interface Overwrite {
 interface Conflict {
   readonly discarded: Content;
   readonly at: number;
-  /** The conflict's event, or undefined for a line in an agent's log that has no event. */
-  readonly event?: string;
+  /** The key of the conflict's event, or only its cause, with which the key ends. */
+  readonly event: string;
+  /** Set if an agent has logged the conflict, and whether that has raised its machine's warning. */
+  readonly line?: "warning" | "plain";
 }
 
 const readTimeoutMs = 10_000;
@@ -94,9 +97,10 @@ export class ContentChecker {
         ? final === undefined || content !== this.#deletionOf(final.group)
         : final !== undefined && content === this.#contentOf(final);
     const conflicts = this.#conflicts.filter(({ discarded, at }) => reached.has(discarded) && at >= sentAt);
-    if (reached.values().some(isFinal) || conflicts.some(({ event = "" }) => this.#visible.has(event)))
-      return undefined;
-    const isLogged = conflicts.some(({ event }) => event === undefined);
+    const isShown = ({ event, line }: Conflict): boolean =>
+      line === "warning" || this.#visible.values().some((key) => key.endsWith(event));
+    if (reached.values().some(isFinal) || conflicts.some(isShown)) return undefined;
+    const isLogged = conflicts.some(({ line }) => line !== undefined);
     if (isExempt("conflict only in an agent's log", isLogged)) return undefined;
     if (isExempt("write only on lost machines", this.#logs.isOnlyOnGoneNodes(requestId))) return undefined;
     const end = final === undefined ? "nothing" : `[${this.#contentOf(final)}]`;
@@ -135,20 +139,28 @@ export class ContentChecker {
     // A merge can also adopt the other lineage's spec, and discard its own (rule R11).
     const discarded =
       command.prefers === "other" && content !== this.#contentOf(before) ? this.#contentOf(before) : other;
+    // The conflict must also be open, so that `muster ps` shows it.
+    if (after.status === "active" && (after.conflicts ?? []).length === 0) return;
     for (const event of events.filter(isConflict))
       this.#conflicts.push({ discarded, at: this.#world.clock.now(), event: keyOf(event) });
   }
 
-  /** An agent's log is the only place for a conflict of a document, or of a deployment whose history is gone. */
-  #warned(node: SimulatedNode, { logCode, deployment, replicas }: LogFields): void {
+  /** A conflict of a document, or of a deployment whose history is gone, is a line in an agent's log. */
+  #warned(node: SimulatedNode, { logCode, warning, deployment, replicas }: LogFields): void {
     const isNamed = ({ spec }: CohortState): boolean => deploymentName(spec) === deployment;
     const applied = (node.agent?.cohorts() ?? []).flatMap(({ state }) => state ?? []).filter(isNamed);
     if (logCode === "discarded-by-conflict") this.#see(applied.flatMap(({ history }) => history));
-    if (logCode !== "discarded-by-deletion" && logCode !== "discarded-creation") return;
+    const line = warning === "discarded-change" ? "warning" : "plain";
+    if (line === "plain" && logCode !== "discarded-by-deletion" && logCode !== "discarded-creation") return;
     // These lines describe the node's own spec.
     for (const state of [...applied, ...this.#logs.statesOn(node).filter(isNamed)])
       if (state.spec.replicas === replicas)
-        this.#conflicts.push({ discarded: contentOf(state), at: this.#world.clock.now() });
+        this.#conflicts.push({
+          discarded: contentOf(state),
+          at: this.#world.clock.now(),
+          event: lostSpec(state.spec, 0).cause,
+          line,
+        });
   }
 
   #see(events: readonly HistoryEvent[]): void {

@@ -73,7 +73,7 @@ export class World {
   afterEvent: () => void = () => {};
   /** Called after each sync of a node's database. */
   readonly syncListeners: ((node: SimulatedNode) => void)[] = [];
-  /** Called for each line with a `logCode`. */
+  /** Called for each line with a `logCode` or a `warning`. */
   readonly logListeners: ((node: SimulatedNode, fields: LogFields) => void)[] = [];
 
   constructor(options: WorldOptions) {
@@ -333,8 +333,8 @@ export class World {
     const write = (level: string, message: string, fields: LogFields = {}): void => {
       if (life.isOver) return;
       this.trace(`${node.name} ${level} ${message} ${JSON.stringify(fields)}`);
-      if (fields.logCode === undefined) return;
-      this.#coded.push(fields);
+      if ((fields.logCode ?? fields.warning) === undefined) return;
+      if (fields.logCode !== undefined) this.#coded.push(fields);
       for (const listener of this.logListeners) listener(node, fields);
       // A rejection means that a sender produced a value outside the bounds of its schema.
       if (fields.logCode === "internal-error" || fields.logCode === "message-rejected")
