@@ -19,6 +19,7 @@ export const exemptions = {
   "log forked by a restore": { row: deployments, voidedBy: restore },
   "ended lineage revived by a restore": { row: deployments, voidedBy: restore },
   "cohort lost in a restore": { row: deployments, voidedBy: restore },
+  "recovery by hand after a restore": { row: deployments, voidedBy: restore },
   "no rollback without a spare voter": { row: deployments, voidedBy: restore },
   "no fault right after a rollback": { row: deployments, voidedBy: restore },
   "no second restore": { row: deployments, voidedBy: restore },
@@ -49,8 +50,6 @@ export const exemptions = {
   "no restore of a plain volume": { row: "Plain volumes", voidedBy: "or its restore" },
 
   "conflict only in an agent's log": { openFault: "no command shows the conflict" },
-  "leaderless with all entries": { openFault: "a cohort needs a recovery although no entry is lost" },
-  "unobserved deletion": { openFault: "the checker misses short-lived states" },
 } as const satisfies Record<string, Exemption>;
 
 export type ExemptionName = keyof typeof exemptions;

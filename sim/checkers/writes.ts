@@ -368,9 +368,7 @@ export class WriteLedger {
   #mayBeDeleted(name: string, group: GroupId): boolean {
     if (this.#seen.get(group)?.state.status !== "active") return true;
     // Across a partition, the deletion can be in the log of another cohort with that name.
-    if (this.canTie && this.#deleted.has(name)) return true;
-    const wasRequested = [...this.#writes.values()].some((one) => one.name === name && one.what === "delete");
-    return isExempt("unobserved deletion", this.canTie && wasRequested);
+    return this.canTie && this.#deleted.has(name);
   }
 }
 

@@ -97,6 +97,8 @@ test("a creation that is rolled back after its acknowledgement is reported", asy
   await world.startAgent(world.node(3));
   await heal();
   expect(await lostWrites()).toEqual([]);
+  // The two specs have the same template.
+  expect(ledger.activeCohort("web")?.conflicts).toHaveLength(1);
 });
 
 test("a change of a large document is reported if the other side has deleted the document as lost", async () => {

@@ -96,4 +96,12 @@ export const lostChanges: readonly Regression[] = [
     testFile,
     testName: "missed its quorum's deletion",
   },
+  {
+    bug: "an interrupted creation is discarded without a conflict if the winner has the same template",
+    patches: [
+      { file: "node/bootstrap/discarded-changes.ts", original: "!isDifferent &&", replacement: "true &&" },
+    ],
+    testFile: "./sim/cohorts/lost-changes.test.ts",
+    testName: "a creation that is rolled back after its acknowledgement",
+  },
 ];

@@ -352,8 +352,7 @@ class Storm {
     const scannedAt = world.clock.now() + scanIntervalMs;
     await world.until(() => leaderless().length === 0 && world.clock.now() > scannedAt, electionMs, stepMs);
     for (const name of leaderless()) {
-      const isLost = this.#exempt.some(({ spec }) => spec.name === name);
-      if (!isExempt("cohort lost in a restore", isLost)) isExempt("leaderless with all entries", true);
+      if (!isExempt("recovery by hand after a restore", this.#faults.restored !== undefined)) return;
       const { deployments } = defined(world.live[0]?.agent, "an agent");
       const outcome = await world.settle(
         deployments.recover({ namespace: "default", name }, false),

@@ -32,6 +32,18 @@ export function reportLost(ports: ProposingPorts, cohort: CohortAddress, lost: L
   return report(ports, cohort, canonicalJson(lost), { kind: "hold", epoch: 1, lost });
 }
 
+/** Reports a creation that has lost to another one, unless both have the same spec. Never rejects. */
+export async function reportLostCreation(
+  ports: ProposingPorts,
+  cohort: CohortAddress,
+  { spec, declaredMs, templateHash }: CohortState,
+): Promise<void> {
+  const winner = await ports.directory.cohortRecordOf(cohort.deployment).catch(() => undefined);
+  // The template's hash does not cover fields such as `replicas`. A record lacks a spec that is too large.
+  const isDifferent = canonicalJson(winner?.declaration?.spec ?? spec) !== canonicalJson(spec);
+  await reportLost(ports, cohort, { ...lostSpec(spec, declaredMs), ...(!isDifferent && { templateHash }) });
+}
+
 export function lostSpec(spec: DeploymentSpec, atMs: number): LostChange {
   const cause = causeText("change-discarded", { change: formatSpecChange(spec) });
   return { atMs, cause, helps: [{ kind: "apply", deployment: deploymentName(spec) }] };

@@ -8,7 +8,7 @@
 import type { Membership } from "../fleet/membership/membership.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { BootstrapDriver } from "./bootstrap-driver.ts";
-import { lostSpec, reportLost } from "./discarded-changes.ts";
+import { reportLostCreation } from "./discarded-changes.ts";
 import type { ProposingPorts } from "./propose.ts";
 import { discardedSpecFields } from "./recovery-messages.ts";
 
@@ -34,8 +34,7 @@ export async function settleBootstrap(ports: LateBootstrapPorts, member: CohortM
             "conflict: a deployment was created twice, and the spec of this interrupted creation has been discarded",
             { logCode: "discarded-creation", ...discardedSpecFields(state.spec) },
           );
-          const { spec, declaredMs, templateHash } = state;
-          void reportLost(ports, record, { ...lostSpec(spec, declaredMs), templateHash });
+          void reportLostCreation(ports, record, state);
         } else if (kind === "refuse")
           ports.logger.info(
             "discarding a cohort whose recovery was interrupted: another cohort of the deployment takes precedence",
