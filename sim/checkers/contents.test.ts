@@ -66,9 +66,9 @@ test("X6 detects a deletion that is undone, unless a restore has lost it", async
 });
 
 test.each([
-  ["muster events shows", true, []],
-  ["no user can see", false, ["r2"]],
-] as const)("X6 judges the loser of two creations by a conflict that %s", async (_text, isShown, lost) => {
+  ["muster events shows", true],
+  ["no user can see", false],
+] as const)("X6 judges the loser of two creations by a conflict that %s", async (_text, isShown) => {
   await boot();
   ledger.canTie = true;
   world.logListeners.length = 0;
@@ -77,7 +77,8 @@ test.each([
   await write(world.node(3), "r2", "declare");
   await heal();
   if (!isShown) ledger.contents.readEvents = async () => {};
-  expect(await lostWrites()).toEqual([...lost]);
+  const loser = ledger.activeCohort("web")?.spec.application === "r1" ? "r2" : "r1";
+  expect(await lostWrites()).toEqual(isShown ? [] : [loser]);
 });
 
 test.each([

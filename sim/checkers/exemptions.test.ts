@@ -25,6 +25,11 @@ test("each exemption names a row of the guarantees, and words that void that row
   expect(Object.entries(exemptions).filter(([, exemption]) => !isAllowed(exemption))).toEqual([]);
 });
 
+test("no further fault of the product has an exemption", () => {
+  const open = Object.entries(exemptions).filter(([, exemption]) => "openFault" in exemption);
+  expect(open.map(([name]) => name)).toEqual(["conflict only in an agent's log"]);
+});
+
 test("an unknown row, or words from another cell, allow nothing", () => {
   expect(isAllowed({ row: "Weather", voidedBy: "Silent damage" })).toBe(false);
   expect(isAllowed({ row: "Store values", voidedBy: "Silent damage" })).toBe(false);

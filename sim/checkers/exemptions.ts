@@ -49,7 +49,9 @@ export const exemptions = {
   "no damage that leaves no evidence": { row: volumes, voidedBy: "Silent damage" },
   "no restore of a plain volume": { row: "Plain volumes", voidedBy: "or its restore" },
 
-  "conflict only in an agent's log": { openFault: "no command shows the conflict" },
+  "conflict only in an agent's log": {
+    openFault: "ps lacks a conflict that no machine is sure of, or whose report ends with its agent",
+  },
 } as const satisfies Record<string, Exemption>;
 
 export type ExemptionName = keyof typeof exemptions;
