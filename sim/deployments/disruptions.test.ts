@@ -100,7 +100,8 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
 
   test.skipIf(!isLong)("a drain waits for the replica of a machine whose disk is full", async () => {
     const fleet = await Members.boot(seed, 4);
-    await fleet.start(4, budget);
+    // A replica with `ordinals` would wait for that machine.
+    await fleet.start(4, { disruption: budget.disruption, update: { order: "stop-first" } });
     const [full, drained] = [world.node(3), world.node(4)];
     full.disk.isFull = true;
     await fleet.replace(fleet.all.findIndex(({ node }) => node === full));

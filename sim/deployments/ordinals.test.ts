@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import { problemsOf } from "../../src/model/problems/diagnosis.ts";
 import { isLong, seeds } from "../../test/rounds.ts";
-import { closeWorld, world } from "../storage/harness.ts";
+import { agent, closeWorld, world } from "../storage/harness.ts";
 import { Members } from "./members-harness.ts";
 
 if (!isLong) console.log("skipped: most of these cases run only with LONG=1");
@@ -57,6 +57,8 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
       for (const node of world.nodes) world.powerOff(node);
       await fleet.run(1_000);
       for (const node of world.nodes) if (node !== lost) void world.startAgent(node);
+      await fleet.run(1_000);
+      if (guarantee === "available") await world.settle(agent().fleet.confirmOff(), 30_000);
       await fleet.until(() => fleet.ready.length === 3);
     },
   );
@@ -179,6 +181,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
       await fleet.restartLeader();
       await fleet.until(() => fleet.versions === "aac");
       world.powerOff(fleet.nodeOf("db-0"));
+      await world.settle(agent().fleet.confirmOff(), 30_000);
       await fleet.until(() => fleet.versions === "aac");
       await fleet.apply(3, from("1"), "c");
       await fleet.until(() => fleet.versions === "acc");

@@ -7,6 +7,7 @@ import { omitUndefined } from "../../src/model/omit-undefined.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import type { Problem } from "../../src/model/problems/problem.ts";
 import { key, OneVolume, replicatedSpec } from "../storage/one-volume.ts";
+import { musterIn } from "../storage/command-line.ts";
 import { isolate } from "../workloads/exclusive.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
@@ -191,4 +192,23 @@ test("a replicated volume whose other copy may be newer continues only after its
   await user.recover(key.name);
   await fleet.replaced(undefined);
   expect(fleet.files()).toEqual(["first"]);
+});
+
+test("the flag on one command covers that command and all later ones", async () => {
+  await using fleet = await start(3, 1, 5_000);
+  const { world } = fleet;
+  for (const index of [2, 3]) world.powerOff(world.node(index));
+  const agent = defined(world.node(1).agent, "an agent");
+  for (const words of [
+    "store set notes k new --lost-are-off",
+    "store recover notes --lost-are-off",
+    "recover db --may-run-twice",
+    "secret set pw",
+    "restart db --wait",
+    `node forget ${world.node(2).name} --yes`,
+    "store set more k new",
+  ]) {
+    const { code, errors } = await musterIn({ world, agent }, words, "new");
+    expect(code, `${words}: ${errors}`).toBe(0);
+  }
 });

@@ -6,6 +6,7 @@ import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { seeds } from "../../test/rounds.ts";
 import { isolate } from "../workloads/exclusive.ts";
+import { musterIn } from "./command-line.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { data, key, OneVolume, plainSpec } from "./one-volume.ts";
 
@@ -64,6 +65,8 @@ for (const [name, spec, nodes] of [
       expect(await mostWithin(fleet, 40_000)).toBe(spec.replicas);
       expect(promises(fleet)).toEqual(before);
     }
+    const fromRecord = fleet.lines.some((line) => /recovered after quorum loss.*record/.test(line));
+    expect(fromRecord).toBe(nodes === 5);
   });
 
 test("no change starts a second writer while the first one's machine is silent", async () => {
@@ -197,4 +200,20 @@ test.each(seeds(2, 40))("seed %d: no slot runs twice during random faults and ch
   await declareOn(fleet, any(), spec);
   await fleet.until("all replicas", () => world.running().length === spec.replicas);
   expect([...twice]).toEqual([]);
+});
+
+test("ps says that a writer stops with its machine, and then how to end the wait", async () => {
+  await using fleet = await start(writer);
+  const { world, primary } = fleet;
+  const agent = agentOf(otherThan(fleet, primary));
+  const ps = async (): Promise<string> => {
+    const { out, errors } = await musterIn({ world, agent }, "ps");
+    return out + errors;
+  };
+  expect(await ps()).toContain("until its machine is known to be off, because only one may write to data");
+  world.powerOff(primary);
+  await world.run(10_000);
+  const waiting = await ps();
+  expect(waiting).toContain(`waits for ${primary.name}, because an earlier instance may still run`);
+  expect(waiting).toContain("muster recover --lost-are-off");
 });

@@ -193,7 +193,7 @@ function reasonOf({ cause, objects, detail, ...risk }: Risk): string {
     "plain-volume": `${volumesHave} one copy`,
     "host-data": `only that machine has the files in ${list}`,
     "image-data": `only that machine has the files in the image's VOLUME ${list}`,
-    "single-writer": `a replica waits until its machine is known to be off, because ${list === "" ? "it must not run twice" : `${list} must have one writer`}`,
+    "single-writer": `a replica waits until its machine is known to be off, because ${list === "" ? "it must not run twice" : `only one may write to ${list}`}`,
     "one-copy": `${volumesHave} no second current copy`,
     secondary: `${list} has the second copy, but ${isUncertain ? "may be unable to" : "cannot"} take over`,
     "volumes-apart": `${volumesHave} their copies on different machines`,

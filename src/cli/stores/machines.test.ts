@@ -66,7 +66,9 @@ test("a drain in a two-machine fleet waits for the vote to move, and every affec
     expect(line.unsureStores).toEqual(["default/web"]);
     break;
   }
-  expect((await node.muster("node forget n2 --yes --force")).errors).toContain("muster store recover");
+  expect((await node.muster("node forget n2 --yes --force")).errors).toContain(
+    "muster recover --lost-are-off",
+  );
   expect((await node.muster("store recover web --lost-are-off")).out).toContain("with 2 values");
   expect((await node.muster("store get web pass")).out).toBe("hunter2");
 });

@@ -85,7 +85,7 @@ function notesOn(
     ...(stores.length === 0
       ? []
       : [
-          `there is no quorum for ${formatStores(stores)}: muster store recover rebuilds each from the remaining copies`,
+          `there is no quorum for ${formatStores(stores)}: muster recover --lost-are-off rebuilds each from the remaining copies`,
         ]),
     ...untold.map((node) => `${node} gets the new keys when it is back online`),
     ...(untold.length === 0
