@@ -92,9 +92,10 @@ describe.skipIf(!canRun("kubectl and Helm in a lab", needs))("kubectl and Helm i
     await untilPage(first, "shop", "hello 1");
     if (isLong) await closeServers();
     await labOf(fleet).kill("n1", "n2");
-    await fleet.client("n3").confirmOff();
 
     const last = isLong ? serverOn("n3") : first;
+    await expect(last.kubectl("create configmap early -n shop")).rejects.toThrow("--lost-are-off");
+    await fleet.client("n3").confirmOff();
     await Promise.all([
       last.helm(release("upgrade", "shop", { greeting: "welcome", version: 2 })),
       last.helm(release("install", "bank", { image })),
