@@ -4,7 +4,7 @@
  */
 import { isCause } from "../../../model/causes/parse.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
-import type { GroupId } from "../../../model/ids.ts";
+import { branchOf, commonVersion, type Branch } from "../../../model/cohort/ancestry.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { referenceWith, type Pin } from "../../../model/images/pin.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
@@ -48,23 +48,25 @@ export function precedenceFacts(
   };
 }
 
-/** Returns whose spec must stay, or undefined if the usual rule decides. `other` is the spec of the lineage `group`. */
+/** Returns whose spec must stay, or undefined if the usual rule decides. `other` is the spec of the lineage `from`. */
 export function preferredSpec(
   state: CohortState,
   other: OtherDeclaration,
-  group: GroupId,
+  from: Branch,
 ): "own" | "other" | undefined {
   if (other.isDeleted) return undefined;
   const { changedMs = -Infinity, replacedImages = [] } = precedenceFacts(state);
   const isOtherOlder = replacedImages.includes(imagesKey(other.spec.template, other.pins));
   const isOwnOlder = other.replacedImages?.includes(currentImages(state)) === true;
   if (isOtherOlder !== isOwnOlder) return isOwnOlder ? "other" : "own";
+  // Of two creations, the one with the higher rank wins.
+  if (commonVersion(branchOf(state), from) === 0) return undefined;
   // After an election, the voters may have been off in between, and the change may never have been acknowledged.
   const last = state.history.findLast(
     (one) => one.kind === "steward" || one.kind === "founded" || isUserChange(one),
   );
   const isInterrupted = last === undefined || !isUserChange(last);
-  const isAncestor = state.relations?.line.some((one) => one.group === group) === true;
+  const isAncestor = state.relations?.line.some((one) => one.group === from.group) === true;
   const isShared = state.history.some(({ atMs }) => atMs === other.changedMs);
   const isLater = !isShared && (other.changedMs ?? -Infinity) > changedMs;
   return (isInterrupted || isAncestor) && isLater ? "other" : undefined;

@@ -115,7 +115,7 @@ export function conflictFlags(
   const ending = endsConflicts(state, change, context.by) ? ({ endsConflicts: true } as const) : {};
   if (outdatedNodeNames(context.fleet, 7).length > 0) return ending;
   if (change.kind === "met" && change.declared !== undefined) {
-    const prefers = change.handover && preferredSpec(state, change.declared, change.from.group);
+    const prefers = change.handover && preferredSpec(state, change.declared, change.from);
     return { opensConflict: true, ...(prefers && { prefers }) };
   }
   if (change.kind === "hold" && change.discarded !== undefined) return { opensConflict: true };
