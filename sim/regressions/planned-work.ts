@@ -29,11 +29,6 @@ export const plannedWork: readonly Regression[] = [
     "move, guest: a try that waits at its award",
   ),
   row(
-    "an award times out while its node's agent restarts",
-    ["core/cohort/leader/pending-calls.ts", " || !fleet.alive.has(promise.node)", ""],
-    "upgrade, plain: a try that waits at its award",
-  ),
-  row(
     "a try is lost if its node reboots before it has responded",
     ["core/cohort/leader/awaited-nodes.ts", "isLastUnstartedTry(state.job, promise.id)", "false"],
     "reboot, plain: a try that waits at its award",

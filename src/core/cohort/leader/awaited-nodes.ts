@@ -84,8 +84,12 @@ function isWanted(state: CohortState, promise: PromiseRecord): boolean {
 export function isOpenAttempt(state: CohortState, promise: PromiseRecord): boolean {
   const { job, templates } = state;
   if (!isOccupying(promise) || promise.phase === "completed") return false;
-  if (job === undefined)
-    return templates.get(promise.templateHash)?.restart === "never" && isWanted(state, promise);
+  if (job === undefined) {
+    const { restart, oneOff } = templates.get(promise.templateHash) ?? {};
+    // Once it is known to have started, the replica is never replaced. Only `muster run` then needs a verdict.
+    const isUndecided = promise.phase === "admitted" || oneOff !== undefined;
+    return restart === "never" && isUndecided && isWanted(state, promise);
+  }
   // The attempt of a replaced run must stop before the next run starts, unless a user asks for that run.
   return isServing(promise) || activeRuns(job).some(({ number }) => runOf(job, number)?.cause !== "asked");
 }
