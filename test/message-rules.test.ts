@@ -110,6 +110,7 @@ test("asCause accepts only stored text, and errors that 0.3.0 stores without a p
   const exceptions = [
     // Text from a peer, from disk or from the replicated state.
     "adapters/runtimes/monitored/container-status.ts",
+    "core/cohort/jobs/joined-runs.ts",
     "core/cohort/jobs/progress.ts",
     "core/cohort/jobs/tries.ts",
     "core/cohort/storage/secondary-watch.ts",

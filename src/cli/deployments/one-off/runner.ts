@@ -67,6 +67,8 @@ class OneOffRunner {
    * may have started the process.
    */
   #mayHaveStarted = false;
+  /** The replica's node does not respond, and still has time to return. */
+  #isSilent = false;
   #hasSignalled = false;
   #seenMs = performance.now();
 
@@ -140,6 +142,9 @@ class OneOffRunner {
     try {
       const progress = await progressOf(this.#client, this.#spec, { hasBegun });
       this.#seenMs = performance.now();
+      const isSilent = progress.replica?.phase === "broken";
+      if (hasBegun && isSilent && !this.#isSilent) await this.#note(progress.state);
+      this.#isSilent = isSilent;
       return progress;
     } catch (error) {
       if (!(error instanceof AgentUnreachable) || performance.now() < this.#seenMs + unreachableTimeoutMs)
@@ -203,7 +208,7 @@ class OneOffRunner {
         );
       }
       const { replica, state } = await this.#pollProgress(true);
-      if (this.#session === undefined && replica?.phase !== "completed") {
+      if (this.#session === undefined && replica?.phase !== "completed" && !this.#isSilent) {
         this.#session = await this.#attach();
         // An agent kills the container's process when the input stream breaks, but it may not have noticed
         // yet, so send SIGKILL here too.
