@@ -52,6 +52,14 @@ export const returningNodes: readonly Regression[] = [
     testName: "the slot of an isolated node",
   },
   {
+    bug: "a joining node takes the slot of the last absent everywhere replica (seed 122000480)",
+    patches: [
+      { file: "core/cohort/scheduling/everywhere.ts", original: " && isFree(slot)", replacement: "" },
+    ],
+    testFile: "./src/core/cohort/scheduling/everywhere.test.ts",
+    testName: "even if all eligible nodes were lost",
+  },
+  {
     bug: "the leader awards a returning node's slot again before that node has reported its replica",
     patches: [
       {
@@ -72,7 +80,11 @@ export const returningNodes: readonly Regression[] = [
   {
     bug: "the leader writes entries without end when the last node of an everywhere deployment is drained",
     patches: [
-      { file: "core/cohort/scheduling/everywhere.ts", original: "!leaving.has(slot)", replacement: "true" },
+      {
+        file: "core/cohort/scheduling/everywhere.ts",
+        original: "!leaving.has(slot) && isFree(slot)",
+        replacement: "true",
+      },
     ],
     testFile: "./sim/scheduling/everywhere.test.ts",
     testName: "its last node",

@@ -105,3 +105,13 @@ test.each([
   harness.feed({ kind: "committed", index: index + 1, term: 1, command });
   expect(harness.takeEffects("propose")).toMatchObject([{ command: { kind: "fitted", slots: [0, 1] } }]);
 });
+
+test("a new node takes no slot of a lost replica, even if all eligible nodes were lost", () => {
+  const spec = { ...specOf(1), place: { everywhere: true as const } };
+  const harness = new Harness(["a", "b", "c"], spec).lead().members({ labelsAndTaints: { b: plain } });
+  harness.offers({ a: 0, b: 1, c: 0 }).promiseAll().report("b", "g/1", 1, "running");
+  harness.members({ labelsAndTaints: { b: plain }, dead: ["b"] });
+  // The offer of c arrives before its labels.
+  harness.offers({ a: 0, c: 1 }).promiseAll();
+  expect(harness.places().toSorted()).toEqual(["g/1 0@b broken", "g/2 1@c promised"]);
+});

@@ -80,7 +80,10 @@ export function slotsEverywhere(
   if (used.size === 0) {
     // Keep one empty slot without an eligible node, so that the scheduling failure is reported.
     const leaving = new Set(toGo.keys().map((id) => promises.get(id)?.replica));
-    used.add(wanted.find((slot) => !leaving.has(slot)) ?? slotFor(state, undefined, used));
+    // The next eligible node fills this slot, so it must not be that of a lost replica, unless data binds it.
+    const isFree = (slot: number): boolean =>
+      state.homes.has(slot) || !promises.values().some(({ replica }) => replica === slot);
+    used.add(wanted.find((slot) => !leaving.has(slot) && isFree(slot)) ?? slotFor(state, undefined, used));
   }
   const next = [...used].toSorted((a, b) => a - b);
   return next.join() === wanted.join() && state.replacements.size === 0 ? undefined : next;
