@@ -109,7 +109,7 @@ test.skipIf(!hasHaproxy || !isLong)(
   "a TLS Secret is served only for its namespace's hosts, through a renewal",
   async () => {
     const [http = 0, https = 0, statusPort = 0, closed = 0] = freePorts(4);
-    const [node, proxy] = [await createMemoryNode(), new RealHaproxy()];
+    const [node, proxy] = [await createMemoryNode({ images: ["app:1"] }), new RealHaproxy()];
     const client = new MusterClient(node.socketPath);
     const values = {
       "http-port": `${http}`,
