@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { db, dbSpec, deleteDb, remove, started } from "./csi-harness.ts";
 import { jobDefaults, restartOfJob } from "../../src/model/jobs/job.ts";
+import { silenceWaitMs } from "../../src/model/jobs/run-wait.ts";
 
 const mounts = [{ kind: "volume", volume: "data", target: "/data", readOnly: false }] as const;
 const local = dbSpec({}, { guarantee: "exclusive", template: singleContainer({ image: "web", mounts }) });
@@ -54,6 +55,7 @@ test("a job's next try gets the volume after a power loss", async () => {
   const template = { ...dbSpec().template, restart: restartOfJob(job) };
   await using fleet = await started(true, dbSpec({}, { job, template }));
   fleet.powerOff(await fleet.holder());
+  await fleet.world.run(silenceWaitMs);
   const { name } = await fleet.holder();
   expect([fleet.attached, fleet.storage.state.violations]).toEqual([[[name]], []]);
 });

@@ -87,6 +87,7 @@ test("during a failover, a job waits for the owner instead of the lost machine",
   await fleet.declare(backup);
   await runsOn(fleet, fleet.primary);
   fleet.world.powerOff(fleet.primary);
+  await fleet.request((agent) => agent.fleet.confirmOff());
   await shows(fleet, "does not run db");
   expect(await inspectGuest(fleet)).not.toContain("where it ran");
 });
