@@ -37,7 +37,7 @@ try {
   const client = new MusterClient(node.socketPath);
   for (const path of paths) {
     const errors = await readDeclarations([path], { folder, signal: new AbortController().signal })
-      .then(async (declared) => (await plan(client, declared)).refusals)
+      .then(async (declared) => (await plan(client, declared, { acceptsMissingImages: true })).refusals)
       .catch((error: unknown) => [error]);
     if (errors.length > 0) refusals.set(path, refusalOf(path, errors[0]));
   }

@@ -48,7 +48,7 @@ export interface ApplyOptions {
    * is pruned, and the caller must report why.
    */
   readonly areRunning?: (writes: readonly Write[], releases: readonly ReleaseKey[]) => Promise<boolean>;
-  /** Accepts an image that its registry lacks. The caller waits for the deployment, and reports a failed pull. */
+  /** Accepts an image that its registry lacks, as for a caller that waits and reports the failed pull. */
   readonly acceptsMissingImages?: true;
   /** Resolves all image tags again, and updates deployments whose tags point to new images. */
   readonly pull?: "always";
