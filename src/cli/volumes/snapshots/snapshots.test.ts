@@ -51,7 +51,7 @@ test("a replica that keeps restarting on restored data does not count as running
   const deployments = async () =>
     before.map((view) => ({
       ...view,
-      replicas: view.replicas.map((one) => ({ ...one, restarts: ++restarts })),
+      replicas: view.replicas.map((one) => ({ ...one, restarts: ++restarts, trialLeftMs: 5_000 })),
     }));
   const options = { timeoutMs: 30_000, signal: new AbortController().signal };
   await expect(
