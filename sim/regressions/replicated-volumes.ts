@@ -13,7 +13,7 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
   ],
   "./sim/storage/fast-failover.test.ts": [
     ["F2", "core/cohort/log/apply-promises.ts", "!mayBreakEarly(draft.base, promise, generation)", "false"],
-    ["F4", "core/cohort/leader/replica-controller.ts", "[kept, leased, ", "[kept, "],
+    ["F4", "core/cohort/leader/replica-controller.ts", "!leased.has(slot)", "true"],
     ["planned restart", "core/cohort/storage/early-break.ts", "=== restartLeaseMs", "=== 0"],
   ],
   "./sim/replication/regressions.test.ts": [
