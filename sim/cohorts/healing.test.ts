@@ -174,6 +174,18 @@ test.each(["the leader stalls for 3 s", "the leader's agent restarts"] as const)
   },
 );
 
+test("a quorum that loses power at the heal keeps its history if only it has changed the spec", async () => {
+  await boot(3);
+  await fleet.write("declare");
+  const sides = await partition();
+  await fleet.write(2, sides.leader);
+  await heals["the whole quorum loses power"](sides);
+  expect((await fleet.settled()).spec.replicas).toBe(2);
+  expect(await fleet.history()).not.toContainEqual(
+    expect.objectContaining({ kind: "founded", actor: sides.isolated.id }),
+  );
+});
+
 test("the quorum's last voter wins although its leader stays away for good", async () => {
   await boot(3);
   await fleet.write("declare");
@@ -354,6 +366,9 @@ test("voters that return after a real outage yield, although the survivor had mi
   for (const node of others) await world.startAgent(node);
   expect((await fleet.settled()).spec.replicas).toBe(4);
   expect(await conflicts()).toHaveLength(1);
+  expect(await fleet.history()).toContainEqual(
+    expect.objectContaining({ kind: "founded", actor: survivor.id }),
+  );
 });
 
 test.each([

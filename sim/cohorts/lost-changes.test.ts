@@ -137,7 +137,7 @@ test("a creation that has begun to yield continues if the other creation is dele
   expect(ledger.activeCohort("web")?.spec).toMatchObject({ application: "r2", replicas: 2 });
 });
 
-test("a cohort that has begun to yield still wins over a deployment that its minority has created again", async () => {
+test("a cohort that has begun to yield merges with a deployment that its minority has created again", async () => {
   const cut = (side: readonly SimulatedNode[]): void => {
     for (const a of side) for (const b of world.nodes) if (!side.includes(b)) world.net.cut(a.id, b.id);
   };

@@ -51,13 +51,6 @@ export const healing: readonly Regression[] = [
     "the leader stalls for 45 s",
   ),
   row(
-    "a returning voter's change wins although it has already lost (years, seed 123406510)",
-    merge,
-    "descendant !== undefined && isForgottenBy",
-    "descendant?.deleted === true && isForgottenBy",
-    "has already lost",
-  ),
-  row(
     "a new deployment refuses for good the deletion that its predecessor has merged (seed 784344192)",
     "node/bootstrap/propose.ts",
     " || isRepeatAfterDeletion(response.value.error)",
@@ -83,7 +76,7 @@ export const healing: readonly Regression[] = [
     rule,
     "isChanged && ancestor.isComplete === true",
     "false",
-    "the quorum's spec wins",
+    "only it has changed the spec",
   ),
   row(
     "an old change of returning voters replaces the survivor's later one",

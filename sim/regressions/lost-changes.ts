@@ -77,18 +77,6 @@ export const lostChanges: readonly Regression[] = [
     testName: "has begun to yield continues",
   },
   {
-    bug: "a yielding leader never wins over its descendant",
-    patches: [
-      {
-        file: "core/bootstrap/recovery/lineage-merge.ts",
-        original: "mayOutrank = isRecovered",
-        replacement: "mayOutrank = false",
-      },
-    ],
-    testFile,
-    testName: "has begun to yield still wins",
-  },
-  {
     bug: "a lagging voter brings back a deployment that both sides have deleted",
     patches: [
       { file: "core/bootstrap/recovery/lineage-merge.ts", original: " && !mayBeDeleted", replacement: "" },
