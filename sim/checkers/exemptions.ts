@@ -50,7 +50,7 @@ export const exemptions = {
   "no restore of a plain volume": { row: "Plain volumes", voidedBy: "or its restore" },
 
   "conflict only in an agent's log": {
-    openFault: "ps lacks a conflict that no machine is sure of, or whose report ends with its agent",
+    openFault: "ps lacks a conflict that no machine is sure of, or whose report never arrives",
   },
 } as const satisfies Record<string, Exemption>;
 
