@@ -77,8 +77,7 @@ test.each([
   await write(world.node(3), "r2", "declare");
   await heal();
   if (!isShown) ledger.contents.readEvents = async () => {};
-  const loser = ledger.activeCohort("web")?.spec.application === "r1" ? "r2" : "r1";
-  expect(await lostWrites()).toEqual(isShown ? [] : [loser]);
+  expect(await lostWrites()).toEqual(isShown ? [] : ["r2"]);
 });
 
 test.each([

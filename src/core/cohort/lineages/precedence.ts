@@ -59,7 +59,7 @@ export function preferredSpec(
   const isOtherOlder = replacedImages.includes(imagesKey(other.spec.template, other.pins));
   const isOwnOlder = other.replacedImages?.includes(currentImages(state)) === true;
   if (isOtherOlder !== isOwnOlder) return isOwnOlder ? "other" : "own";
-  // Of two creations, the one with the higher rank wins.
+  // The creation with the higher rank wins over the other one.
   if (commonVersion(branchOf(state), from) === 0) return undefined;
   // After an election, the voters may have been off in between, and the change may never have been acknowledged.
   const last = state.history.findLast(
