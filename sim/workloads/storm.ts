@@ -34,7 +34,7 @@ import { MovingTags } from "./moving-tags.ts";
 import type { Feature } from "./features.ts";
 import { isFailing, profileOf, type Profile } from "./profile.ts";
 import { StoreClients } from "./stores.ts";
-import { WriterWaits } from "./writer-waits.ts";
+import { ConfirmingOperator } from "./confirming-operator.ts";
 import { Users } from "./users.ts";
 import { staleFiles } from "./extra-fields.ts";
 import { HistoryChecker } from "../checkers/history.ts";
@@ -243,9 +243,9 @@ class Storm {
     const { afterEvent } = world;
     if (features.has("nested partitions") || features.has("fault at a heal"))
       world.afterEvent = () => (afterEvent(), this.#ledger.observe());
-    const writers = new WriterWaits(world);
+    const operator = new ConfirmingOperator(world);
     const hasConverged = await world.until(
-      () => (writers.confirmIfAdvised(), this.#hasConverged()),
+      () => (operator.confirmIfAdvised(), this.#hasConverged()),
       convergeMs,
       stepMs,
     );
