@@ -11,9 +11,8 @@ import { anyHost, isList, isMap, itemOfText, pathEnd, shown, siteValues } from "
 import type { Auth, CertificateReference, Cors, Header, RateLimit, SitePath, User } from "./site-values.ts";
 
 export type { Auth, Header, RateLimit, User } from "./site-values.ts";
+export { ingressProgram } from "./host-ports.ts";
 
-/** The ingress's key in `programs`. */
-export const ingressProgram = "muster/entrance";
 export const sitesMax = 128;
 export const httpsPort = 443;
 

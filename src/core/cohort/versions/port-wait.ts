@@ -6,7 +6,7 @@ import { openPortsMax, type PromiseTerms } from "../../../model/cohort/promise.t
 import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
 import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
-import { claimsOfSpec } from "../../../model/ingress/claims.ts";
+import { hostPortsOf } from "../../../model/ingress/host-ports.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { openPortsOf } from "./open-ports.ts";
 import { successorOf } from "./renumbered-ports.ts";
@@ -58,10 +58,7 @@ export function requiredPortsOf(
   const renumbered = tcpPortsOf(working.template)
     .filter(({ container }) => open.includes(container))
     .flatMap((port) => successorOf(port, working.template, template)?.container ?? []);
-  const used = [
-    ...tcpPortsOf(template).map(({ container }) => container),
-    ...claimsOfSpec(spec).flatMap(({ site }) => ("port" in site ? site.port : [])),
-  ];
+  const used = [...tcpPortsOf(template).map(({ container }) => container), ...hostPortsOf(spec)];
   const ports = new Set([...renumbered, ...used.filter((port) => open.includes(port))]);
   // The first open port starts a warm replica's snapshot.
   const requiredPorts = [...ports].slice(0, template.warm === true ? 1 : openPortsMax);

@@ -6,7 +6,7 @@ import {
   type ReplicaTemplate,
 } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
-import { claimsOfSpec, hostItemsOf, withHosts } from "../../../model/ingress/claims.ts";
+import { hostPortsOf, withHostPorts } from "../../../model/ingress/host-ports.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { openPortsOf } from "./open-ports.ts";
@@ -65,7 +65,7 @@ function oldNumbers(state: CohortState, hash: string, old: ReplicaTemplate): Num
   const isTarget = ({ container, published = anyPort, direct }: PortSpec): boolean =>
     (published !== anyPort && direct === undefined) ||
     aliasMaps.some(({ ports = [] }) => ports.some(({ target }) => target === container)) ||
-    claimsOfSpec(state.spec).some(({ site }) => "port" in site && site.port === container);
+    hostPortsOf(state.spec).includes(container);
   return new Map(
     portsOf(old).flatMap((port) => {
       const next = successorOf(port, old, template);
@@ -86,11 +86,8 @@ function renumbered(spec: DeploymentSpec, numbers: Numbers): DeploymentSpec {
     ...alias,
     ...omitUndefined({ ports: alias.ports?.map((port) => ({ ...port, target: old(port.target) })) }),
   }));
-  const hosts = hostItemsOf(spec).map((item) =>
-    numbers.has(Number(item["port"])) ? { ...item, port: old(Number(item["port"])) } : item,
-  );
   return {
-    ...(hosts.length === 0 ? spec : withHosts(spec, hosts)),
+    ...withHostPorts(spec, numbers),
     ...omitUndefined({ aliasMaps }),
     template: { ...spec.template, containers },
   };
