@@ -1,9 +1,9 @@
 /**
  * Returns whether `lock` is the first argument after the global options. Every global option except `--json`
- * takes a value.
+ * and `--lost-are-off` takes a value.
  */
 export function isLockCommand([word = "", ...rest]: readonly string[]): boolean {
   if (!word.startsWith("-")) return word === "lock";
-  const takesNext = word !== "--json" && /^(--[^=]+|-.)$/.test(word);
+  const takesNext = !["--json", "--lost-are-off"].includes(word) && /^(--[^=]+|-.)$/.test(word);
   return isLockCommand(rest.slice(takesNext ? 1 : 0));
 }
