@@ -257,16 +257,19 @@ export class Modules {
 
   /** Returns the snapshot of the fleet that is passed to cohorts. */
   fleetSnapshot(): Members {
-    this.#snapshot ??= currentSnapshot(this.membership, this.ports.discovery, () => ({
-      self: this.#options.id,
-      condition: this.condition.requested,
-      maintenance: this.condition.maintenance,
-      labelsAndTaints: this.condition.labelsAndTaints.current,
-      forgotten: this.ports.keyring.forgotten,
-      off: this.ports.offNodes.all,
-      isMinority: this.ports.reach().isMinority,
-      reach: { reached: this.ports.reach().reached.length, missing: this.ports.reach().missing.length },
-    }));
+    this.#snapshot ??= currentSnapshot(this.membership, this.ports.discovery, () => {
+      const { isMinority, reached, missing } = this.ports.reach();
+      return {
+        self: this.#options.id,
+        condition: this.condition.requested,
+        maintenance: this.condition.maintenance,
+        labelsAndTaints: this.condition.labelsAndTaints.current,
+        forgotten: this.ports.keyring.forgotten,
+        off: this.ports.offNodes.all,
+        isMinority,
+        reach: { reached: reached.length, missing: missing.length },
+      };
+    });
     return this.#snapshot();
   }
 

@@ -1,8 +1,6 @@
 /** The accepted changes that a merge or a disk rollback has discarded, until a user has dealt with them. */
 import type { Cause } from "../causes/cause.ts";
 import type { Advice } from "../problems/advice.ts";
-import { isDocument } from "../storage/document.ts";
-import { isStore } from "../storage/store.ts";
 
 export interface Conflict {
   /** Wall-clock time of the event that records the conflict, in milliseconds since the Unix epoch. */
@@ -21,9 +19,4 @@ export interface LostChange extends Conflict {
   readonly templateHash?: string;
   /** Nothing is lost if the winner's updates are in this state. */
   readonly isPaused?: boolean;
-}
-
-/** Returns false for the cohort of a document or a store, which has no status in which to show a conflict. */
-export function isDeployment(cohort: { readonly name: string }): boolean {
-  return !isDocument(cohort) && !isStore(cohort);
 }

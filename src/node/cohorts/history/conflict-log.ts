@@ -1,5 +1,5 @@
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
-import { isDeployment } from "../../../model/cohort/conflict.ts";
+import { isDeployment } from "../../../model/deployment/workload.ts";
 import { findCause } from "../../../model/causes/parse.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
