@@ -144,13 +144,53 @@ test("a replaced writer's dead machine does not block an update after the confir
   await fleet.delete();
 });
 
-test("a clean shutdown moves a writer, which stops first", async () => {
+test.each([2, 3])(
+  "a clean shutdown of one of %d machines moves a writer, which stops first",
+  async (nodes) => {
+    await using fleet = await start(writer, nodes);
+    const { primary } = fleet;
+    const shutdown = fleet.world.shutDown(primary);
+    expect(await mostWithin(fleet, 20_000)).toBe(1);
+    await fleet.world.settle(shutdown, 100_000);
+    expect(fleet.primary).not.toBe(primary);
+  },
+);
+
+test.each([1, 2])("seed %d: two machines that reboot into a partition run no second writer", async (seed) => {
+  await using fleet = await start(writer, 3, seed);
+  const { world } = fleet;
+  const last = otherThan(fleet, fleet.primary);
+  const rebooted = world.nodes.filter((node) => node !== last);
+  // The last machine receives the announcements, but no later log entry.
+  const shutdowns = Promise.all(rebooted.map((node) => world.shutDown(node)));
+  await world.run(10 * seed);
+  isolate(world, last);
+  await world.settle(shutdowns, 200_000);
+  await world.run(30_000);
+  for (const node of rebooted) await world.startAgent(node);
+  expect(await mostWithin(fleet, 40_000)).toBeLessThanOrEqual(1);
+  world.net.healAll();
+  expect(await mostWithin(fleet, 60_000)).toBe(1);
+});
+
+test("a writer's wait is still explained once the member list has dropped its machine", async () => {
+  await using fleet = await start(writer, 5);
+  fleet.world.powerOff(fleet.primary);
+  await fleet.world.run(20_000);
+  fleet.world.skip(3_700_000);
+  await fleet.world.run(20_000);
+  expect((await fleet.view())?.unplaced.join()).toContain("muster recover --lost-are-off");
+});
+
+test("a deletion during the restart of a writer's agent advises a retry", async () => {
   await using fleet = await start(writer);
-  const { primary } = fleet;
-  const shutdown = fleet.world.shutDown(primary);
-  expect(await mostWithin(fleet, 20_000)).toBe(1);
-  await fleet.world.settle(shutdown, 100_000);
-  expect(fleet.primary).not.toBe(primary);
+  const { world, primary } = fleet;
+  await world.settle(world.stopForRestart(primary), 60_000);
+  await world.run(3_000);
+  const deletion = agentOf(otherThan(fleet, primary)).deployments.delete(key, { requestId: "delete" });
+  expect(await world.settle(deletion, 30_000)).toMatchObject({
+    error: { next: `try again once ${primary.name} responds` },
+  });
 });
 
 test("a replica that starts first in updates still fails over", async () => {

@@ -36,6 +36,14 @@ export function isUnknown(fleet: KnownFleet, node: NodeId): boolean {
   return !fleet.alive.has(node) && !fleet.suspect.has(node) && !fleet.dead.has(node);
 }
 
+/**
+ * Returns whether a dead node has left, is forgotten, or is confirmed to be off. An announced shutdown is not
+ * enough, because the machine may have booted again on the other side of a partition.
+ */
+export function isKnownOff(node: NamedNode | undefined): boolean {
+  return node?.isOff === true || node?.hasLeft === true || node?.isForgotten === true;
+}
+
 /** The number of unknown nodes for which each of a leader's tables keeps an entry. */
 export const unknownNodesMax = 256;
 

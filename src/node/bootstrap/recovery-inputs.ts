@@ -3,6 +3,7 @@
  * cohort members, promises and cohort records.
  */
 import { recordWithDeclaration } from "../../core/cohort/cohort-record.ts";
+import { isKnownOff } from "../../core/cohort/fleet.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type {
@@ -52,7 +53,7 @@ export function fleetInputOf(
   { cohortMembers, directory }: HoldingsPorts,
   { alive, dead }: Members,
 ): FleetInput {
-  const off = dead.filter(({ isOff, hasLeft, isForgotten }) => [isOff, hasLeft, isForgotten].includes(true));
+  const off = dead.filter(isKnownOff);
   const idsOf = (nodes: Members["dead"]): readonly NodeId[] => nodes.map(({ id }) => id);
   const fleet = { kind: "fleet", alive: idsOf(alive), dead: idsOf(dead), off: idsOf(off) } as const;
   if (dead.length === 0) return { ...fleet, members: [], stored: [] };

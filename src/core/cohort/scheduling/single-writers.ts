@@ -10,7 +10,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import { silentWriterAdvice } from "../../../model/scheduling/unschedulable.ts";
 import { hasMovableWriters, hasSingleWriters } from "../../../model/storage/single-writer.ts";
 import type { Instant } from "../../machine.ts";
-import { nodeName, type KnownFleet } from "../fleet.ts";
+import { isKnownOff, isUnknown, nodeName, type KnownFleet } from "../fleet.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import { slotsByDataNode, writerReasons, type BoundSlot } from "./data-nodes.ts";
@@ -67,7 +67,8 @@ export class SingleWriters {
       // The data node's scheduler reports the wait for a lost data node.
       if (dataNode !== undefined && step.isLost(dataNode)) continue;
       if (nodes.length > 0 || wait !== undefined || isForeign) slots.add(replica);
-      const shown = silent.length === 0 && isForeign ? rivals : silent.filter(step.isLost);
+      const lost = silent.filter((node) => step.isLost(node) || isUnknown(fleet, node));
+      const shown = silent.length === 0 && isForeign ? rivals : lost;
       awaited.push(...[...new Set(shown)].map((node) => ({ replica, node })));
     }
     return { slots, reasons: writerReasons(awaited, fleet) };
@@ -79,7 +80,10 @@ export class SingleWriters {
     last: Wait | undefined,
     silent: readonly NodeId[],
   ): Wait | undefined {
-    const nodes = new Set([...(last?.nodes ?? []), ...silent].filter((node) => !isKnownOff(fleet, node)));
+    const nodes = new Set([
+      ...(last?.nodes.values().filter((node) => !runsNothing(fleet, node)) ?? []),
+      ...silent,
+    ]);
     const endsAt = silent.length > 0 ? undefined : (last?.endsAt ?? now + mergeMs);
     if (nodes.size === 0 || now >= (endsAt ?? Infinity)) return undefined;
     this.#deadline = earlier(this.#deadline, endsAt);
@@ -92,24 +96,31 @@ export function writerDeletionProblem(state: CohortState, fleet: KnownFleet): Pr
   if (!hasMovableWriters(state)) return undefined;
   const silent = [...state.promises.values()]
     .filter((one) => !fleet.alive.has(one.node) && mayStillRun(state, fleet, one))
-    .map(({ node }) => nodeName(fleet, node));
+    .map(({ node }) => node);
   if (silent.length === 0) return undefined;
-  const names = [...new Set(silent)].toSorted().join(", ");
+  const names = [...new Set(silent)]
+    .map((node) => nodeName(fleet, node))
+    .toSorted()
+    .join(", ");
+  const isBrief = silent.every((node) => fleet.suspect.has(node));
   return {
     code: "conflict",
     message: `${deploymentName(state.spec)} was not deleted: it must not run twice, and may still be running on ${names}`,
-    ...silentWriterAdvice(names),
+    ...(isBrief ? { next: `try again once ${names} responds` } : silentWriterAdvice(names)),
   };
 }
 
 function mayStillRun(state: CohortState, fleet: KnownFleet, promise: PromiseRecord): boolean {
-  return !isKnownOff(fleet, promise.node) && !hasSuccessor(state, promise);
+  return !runsNothing(fleet, promise.node) && !hasSuccessor(state, promise);
 }
 
-/** Returns whether the node runs no replica: it has left or shut down, or an operator vouches for it. */
-function isKnownOff(fleet: KnownFleet, id: NodeId): boolean {
+/**
+ * A machine that boots after a shutdown starts no writer before it has reached a leader. A minority cannot rely on
+ * that, because the other side may elect its own.
+ */
+function runsNothing(fleet: KnownFleet, id: NodeId): boolean {
   const node = fleet.dead.get(id) ?? fleet.shutDown?.find((one) => one.id === id);
-  return node?.shutdown !== undefined || [node?.isOff, node?.hasLeft, node?.isForgotten].includes(true);
+  return (node?.shutdown !== undefined && fleet.isMinority !== true) || isKnownOff(node);
 }
 
 /** Without `ordinals`, the only replica may come back in another slot, so all slots count as one. */
@@ -151,7 +162,7 @@ function hasRunSlot(state: CohortState, slot: number): boolean {
 /** Returns the silent voters of the ancestors that may fill slots, or may know an instance that this cohort lacks. */
 function silentAncestorVoters({ state, fleet }: LeaderStep): readonly NodeId[] {
   return (state.relations?.line ?? []).flatMap(({ voters = [] }) => {
-    const silent = voters.filter((node) => !fleet.alive.has(node) && !isKnownOff(fleet, node));
+    const silent = voters.filter((node) => !fleet.alive.has(node) && !isKnownOff(fleet.dead.get(node)));
     const mayLead = 2 * silent.length >= voters.length;
     return mayLead || state.historyOrigin === "directory-record" ? silent : [];
   });
