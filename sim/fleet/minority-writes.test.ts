@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { runAgainst, type CliResult } from "../../src/cli/testing/cli-harness.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { rootCaller, type Caller } from "../../src/model/permissions/caller.ts";
+import { programCaller } from "../../src/model/permissions/program.ts";
 import { outcomeOf } from "../../src/model/problems/problem.ts";
 import { minorityRules } from "../../src/server/http/minority-writes.ts";
 import { endpoints } from "../../src/server/routes.ts";
@@ -192,6 +193,11 @@ test("a minority accepts the work of an add-on, but no change by another program
   };
   expect(await scaleAs("editor", "namespace")).toBe("no-quorum");
   expect(await scaleAs("operator", "fleet")).toBe("ok");
+  const own = clientOf(3, programCaller({ deployment: "default/web", replica: 0, api: "namespace" }));
+  for (const write of [() => own.documents.put({ ...key, content: "text" }), () => own.delete(key)])
+    expect(codeOf(await process.settle(outcomeOf<unknown>(write())))).toBe("no-quorum");
+  // The program's own scale gets past the minority check, to the check of its quota.
+  expect(codeOf(await process.settle(outcomeOf(own.scale(key, 2))))).toBe("forbidden");
 });
 
 test("one machine of two accepts changes, and says once that they may conflict", async () => {
@@ -212,7 +218,7 @@ test("one machine of two accepts changes, and says once that they may conflict",
   expect(await must(1, objects("one"))).toMatch(/settings: this change may conflict/);
 });
 
-test("a starting agent, and a machine whose peers have shut down on purpose, accept changes", async () => {
+test("a starting agent accepts changes, and a machine whose peers have shut down needs the confirmation", async () => {
   await boot(3);
   world.powerOff(world.node(3));
   await world.startAgent(world.node(3));
@@ -222,5 +228,33 @@ test("a starting agent, and a machine whose peers have shut down on purpose, acc
     world.powerOff(world.node(node));
   }
   await process.run(15_000);
-  await must(3, "scale web 1");
+  await expectRefusal(3, "scale web 1");
+  await must(3, "scale web 1 --lost-are-off");
+});
+
+test("a confirmation leaves out a machine whose agent was stopped, and says how to go on", async () => {
+  await boot(3);
+  const [stopped, off] = [world.node(1), world.node(2)];
+  await process.settle(world.stopForRestart(stopped));
+  await process.run(75_000);
+  const advice = `muster node forget ${stopped.name}`;
+  expect(await must(3, "recover --lost-are-off")).toMatch(new RegExp(`^not confirmed: .*${advice}\n$`));
+  world.powerOff(off);
+  const said = await must(3, "scale web 1 --lost-are-off");
+  expect(said).toContain(`returns: ${off.name}`);
+  expect(said).toContain(advice);
+  world.powerOff(stopped);
+  await must(3, `node forget ${stopped.name} --yes`);
+  expect(await must(3, "recover --lost-are-off")).not.toContain("not confirmed");
+});
+
+test("a preview, or a command with invalid arguments, confirms nothing", async () => {
+  await boot(3);
+  world.powerOff(world.node(1));
+  await process.run(8_000);
+  for (const words of [release("two").replace("apply", "plan"), "volume forget web n1 --dry-run"])
+    expect((await muster(3, `${words} --lost-are-off`)).errors).toContain("changes nothing");
+  for (const words of ["scale web many", "scale web 1 --unknown", "scale"])
+    expect((await muster(3, `${words} --lost-are-off`)).code).toBe(2);
+  expect(await must(3, "nodes")).not.toContain(" off ");
 });

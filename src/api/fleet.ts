@@ -66,9 +66,11 @@ export interface ForgottenView {
 /** The machines that are confirmed to be off, by name. */
 export interface OffView {
   readonly off: readonly { readonly id: string; readonly name: string }[];
+  /** The names of the lost machines that are left out, because their agents stopped and left the containers running. */
+  readonly stopped: readonly string[];
 }
 
-/** The share of the fleet that a node reaches. Machines that have shut down or are off do not count. */
+/** The share of the fleet that a node reaches. Machines that are confirmed to be off do not count. */
 export interface ReachView {
   readonly share: "majority" | "half" | "minority";
   readonly size: number;

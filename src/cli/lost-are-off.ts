@@ -5,6 +5,7 @@ import { withoutControlChars } from "../model/sanitize.ts";
 import { shortList } from "../model/short-list.ts";
 import { connect, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
+import { usageFailure } from "./terminal/failure.ts";
 
 export function prepareConfirmation(program: Program, context: CliContext): void {
   program.hook("preAction", async (_program, command) => {
@@ -12,10 +13,15 @@ export function prepareConfirmation(program: Program, context: CliContext): void
     const isRecovery = command.name() === "recover";
     // Without a name, `muster recover` confirms by itself, and prints the result as its output.
     if (flags.lostAreOff !== true || (isRecovery && command.args.length === 0)) return;
+    const { dryRun, showConfig }: Record<string, unknown> = command.opts();
+    if (command.name() === "plan" || dryRun === true || showConfig === true)
+      throw usageFailure(
+        "this command changes nothing, so it does not accept --lost-are-off",
+        "omit the flag, or first run muster recover --lost-are-off",
+      );
     try {
-      const view = await connect(flags, context).confirmOff();
-      if (view.off.length > 0)
-        await context.console.writeError(withoutControlChars(`note: ${formatOff(view)}`));
+      for (const line of linesOf(await connect(flags, context).confirmOff()))
+        await context.console.writeError(withoutControlChars(`note: ${line}\n`));
     } catch (error) {
       // An editor may still vouch for the voters of one store, and an older agent refuses no change.
       const isForOneStore = isRecovery && command.parent?.name() === "store" && hasCode(error, "forbidden");
@@ -24,11 +30,21 @@ export function prepareConfirmation(program: Program, context: CliContext): void
   });
 }
 
-export function formatOff({ off }: OffView): string {
-  if (off.length === 0) return "no machine is lost, so nothing was confirmed\n";
+export function formatOff(view: OffView): string {
+  return `${linesOf(view).join("\n") || "no machine is lost, so nothing was confirmed"}\n`;
+}
+
+function linesOf({ off, stopped }: OffView): readonly string[] {
   const names = shortList(
     off.map(({ name }) => name),
     10,
   );
-  return `confirmed as off, until ${off.length === 1 ? "it" : "one of them"} returns: ${names}\n`;
+  const confirmed = `confirmed as off, until ${off.length === 1 ? "it" : "one of them"} returns: ${names}`;
+  return [
+    ...(off.length === 0 ? [] : [confirmed, "start a confirmed machine only where it can reach this one"]),
+    ...stopped.map(
+      (name) =>
+        `not confirmed: the agent of ${name} was stopped, and left its containers running; start that agent, or power the machine off and run muster node forget ${name}`,
+    ),
+  ];
 }

@@ -95,7 +95,7 @@ export interface Members {
   readonly dead: readonly NamedNode[];
   /** Nodes that announced a shutdown before this agent started, and that gossip has not mentioned since. */
   readonly shutDown?: readonly NamedNode[] | undefined;
-  /** This node reaches fewer than half of the machines that have not shut down, and are not confirmed to be off. */
+  /** This node reaches fewer than half of the machines that are not confirmed to be off. */
   readonly isMinority?: boolean | undefined;
   /** The counts behind `isMinority`. */
   readonly reach?: { readonly reached: number; readonly missing: number } | undefined;

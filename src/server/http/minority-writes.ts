@@ -113,7 +113,8 @@ export async function withMinorityCheck<Result>(
 ): Promise<Result> {
   const rule = minorityRules[route] ?? "allowed";
   // Add-ons that manage the fleet go on with their work, and any program may scale or restart itself.
-  const isOwnWork = caller.program?.api === "fleet" || isOwn(caller, params);
+  const isOwnWork =
+    caller.program?.api === "fleet" || (isOwn(caller, params) && /\/(scale|restart)$/.test(route));
   if (rule === "allowed" || isOwnWork) return handle(isGivenUp);
   let reach = await fleet.reach();
   if (reach.share === "minority") {

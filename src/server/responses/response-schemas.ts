@@ -285,7 +285,9 @@ export const responses = {
       ),
     }),
   ),
-  nodesOff: of<OffView>(strictObject({ off: array(strictObject({ id: string(), name: string() })) })),
+  nodesOff: of<OffView>(
+    strictObject({ off: array(strictObject({ id: string(), name: string() })), stopped: array(string()) }),
+  ),
   nodeForgotten: of<ForgottenView>(
     strictObject({
       node: string(),

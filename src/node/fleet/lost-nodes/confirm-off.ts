@@ -36,16 +36,18 @@ export async function confirmOff(
   const end = clock.now() + verdictWaitMs;
   for (; ; await pause(clock, retryMs)) {
     const isLate = clock.now() >= end;
-    const { lost, isUndecided } = await findLost(ports);
+    const { lost, stopped, isUndecided } = await findLost(ports);
     if (isUndecided && !isLate) continue;
     await checkClient(client);
     if (lost.every(({ id }) => offNodes.has(id)) || (await offNodes.confirm(lost)))
-      return ok({ off: lost.toSorted((a, b) => a.name.localeCompare(b.name, "en")) });
+      return ok({ off: lost.toSorted((a, b) => a.name.localeCompare(b.name, "en")), stopped });
     if (isLate) return refused(stillReachedProblem);
   }
 }
 
-async function findLost(ports: ConfirmOffPorts): Promise<{ lost: OffView["off"]; isUndecided: boolean }> {
+async function findLost(
+  ports: ConfirmOffPorts,
+): Promise<{ lost: OffView["off"]; stopped: OffView["stopped"]; isUndecided: boolean }> {
   const { discovery, membership, offNodes, peers, witnessList } = ports;
   const isSettled = membership.isSettled;
   const request = { deployment: peers.self, witnesses: "absent" } as const;
@@ -56,13 +58,25 @@ async function findLost(ports: ConfirmOffPorts): Promise<{ lost: OffView["off"];
   const witnesses = rows.flatMap(({ response }) => response.witnesses ?? []);
   const up = discovery.sample().filter(isUp);
   const running = new Set([...up, ...rows.map(({ member }) => member)].map(({ id }) => id));
-  const lost = [...offNodes.all, ...witnesses, ...far, ...known.filter(({ status }) => status !== "left")]
-    .filter(({ id }) => !running.has(id) && !witnessList.isGone(id))
+  const members = [...far, ...known.filter(({ status }) => status !== "left")];
+  const isLost = ({ id }: { id: string }): boolean => !running.has(id) && !witnessList.isGone(id);
+  const stopped = new Map(
+    members
+      .filter(({ meta }) => meta.isRestarting === true && meta.shutdown === undefined)
+      .filter((member) => isLost(member) && !offNodes.has(member.id))
+      .map(({ id, name }) => [id, name]),
+  );
+  const lost = [...offNodes.all, ...witnesses, ...members]
+    .filter((machine) => isLost(machine) && !stopped.has(machine.id))
     .map(({ id, name }) => [id, { id, name }] as const);
   const isSilent = up.some(
     (member) => !isRestarting(member) && (member.status === "suspect" || unreachable.includes(member.name)),
   );
-  return { lost: [...new Map(lost).values()].sort(byId), isUndecided: isSilent || !isSettled };
+  return {
+    lost: [...new Map(lost).values()].sort(byId),
+    stopped: [...stopped.values()].sort(),
+    isUndecided: isSilent || !isSettled,
+  };
 }
 
 const stillReachedProblem: Problem = {

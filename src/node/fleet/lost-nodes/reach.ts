@@ -14,11 +14,11 @@ export interface ReachPorts {
 
 type Machine = Pick<Witness, "id" | "name">;
 
-/** A machine that has left, has announced its shutdown, or is confirmed to be off is in neither list. */
+/** A machine that has left or is confirmed to be off is in neither list. */
 export interface Reach {
   /** Includes this node, and agents in a planned restart. */
   readonly reached: readonly Machine[];
-  /** The suspects, the dead, and the witnesses that the member list has dropped. */
+  /** The suspects, the dead (also after a clean shutdown), and the witnesses that the member list has dropped. */
   readonly missing: readonly Machine[];
   /** This node reaches fewer than half of the machines. A partial view stands for the fleet. */
   readonly isMinority: boolean;
@@ -36,7 +36,7 @@ export function currentReach({ discovery, witnessList, offNodes }: ReachPorts): 
       const known = new Set(members.map(({ id }) => id));
       const { reached = [], silent = [] } = Object.groupBy(members, (member) => {
         if (member.status === "alive" || isRestarting(member)) return "reached";
-        return member.status === "left" || member.meta.shutdown !== undefined ? "gone" : "silent";
+        return member.status === "left" ? "gone" : "silent";
       });
       const dropped = witnesses().filter(({ id }) => !known.has(id));
       const missing = [...silent, ...dropped].filter(({ id }) => !offNodes.has(id));
