@@ -173,6 +173,42 @@ test.each([1, 2])("seed %d: two machines that reboot into a partition run no sec
   expect(await mostWithin(fleet, 60_000)).toBe(1);
 });
 
+test.each(["heal", "confirmation"])(
+  "an award that a cut-off leader could not commit waits for the %s",
+  async (end) => {
+    await using fleet = await start(writer, 3, 2);
+    const { world } = fleet;
+    const leader = defined(
+      world.nodes.find((node) =>
+        agentOf(node)
+          .cohorts()
+          .some(({ isLeader }) => isLeader),
+      ),
+      "a leader",
+    );
+    await declareOn(fleet, leader, { ...writer, replicas: 0 });
+    await world.run(5_000);
+    const awardedTo = () =>
+      agentOf(leader).cohorts()[0]?.remains()?.state.promises.values().next().value?.node;
+    world.afterEvent = () => {
+      if (awardedTo() !== leader.id) return;
+      isolate(world, leader);
+      world.afterEvent = () => {};
+    };
+    await declareOn(fleet, leader, writer);
+    expect(await mostWithin(fleet, 20_000)).toBe(1);
+    const { out, errors } = await musterIn({ world, agent: agentOf(leader) }, "ps");
+    expect(out + errors).toContain("because an earlier instance may still run");
+    if (end === "heal") world.net.healAll();
+    else {
+      for (const node of world.nodes) if (node !== leader) world.powerOff(node);
+      await confirm(fleet);
+    }
+    expect(await mostWithin(fleet, 40_000)).toBe(1);
+    expect(promises(fleet)).toHaveLength(1);
+  },
+);
+
 test("a writer's wait is still explained once the member list has dropped its machine", async () => {
   await using fleet = await start(writer, 5);
   fleet.world.powerOff(fleet.primary);

@@ -32,6 +32,7 @@ import type { PlacementPolicy } from "../scheduling/placement-policy.ts";
 import { Preparation } from "../scheduling/preparation.ts";
 import type { Proposals } from "./proposals.ts";
 import { isSpent } from "../run-once.ts";
+import { SingleWriters } from "../scheduling/single-writers.ts";
 import { ReplicaController } from "./replica-controller.ts";
 import { ReportBatcher } from "./report-batcher.ts";
 import { ReturningNodes } from "./returning-nodes.ts";
@@ -75,6 +76,7 @@ export class CohortLeader {
   readonly #group: VoterController;
   readonly #preparation = new Preparation();
   readonly balance = new Balance();
+  readonly #writers = new SingleWriters();
   readonly #leases = new Leases();
   readonly #locks = new LockManager();
   readonly #returns = new ReturningNodes();
@@ -140,6 +142,7 @@ export class CohortLeader {
         preparation: this.#preparation,
         disruptions,
         trials: this.trials,
+        writers: this.#writers,
       }),
       this.#copies,
       disruptions,
@@ -419,7 +422,10 @@ export class CohortLeader {
     const settling = this.#proposals.settling();
     const { candidates } = this.#reinstatement;
     this.#pendingCalls.advance(step, {
-      isSettling: (promise) => settling.has(promise) || candidates.some(({ id }) => id === promise),
+      isSettling: (promise) =>
+        settling.has(promise) ||
+        candidates.some(({ id }) => id === promise) ||
+        this.#writers.withholds(step, promise),
       makesRoom: (promise) => this.#scheduler.makesRoom(step.state, promise),
     });
     if (!this.#pendingCalls.hasOpenInquiries && this.#reports.isIdle) this.#inquiriesEndAt = undefined;

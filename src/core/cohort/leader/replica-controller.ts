@@ -29,7 +29,7 @@ import { proposeEarlyBreaks, slotsUnderOldLease } from "../storage/early-break.t
 import { isStopInFlight, type Disruptions } from "../scheduling/disruptions.ts";
 import { OrderedStarts } from "../scheduling/ordered-slots.ts";
 import { isOutdated } from "../versions/kept-versions.ts";
-import { SingleWriters } from "../scheduling/single-writers.ts";
+import type { SingleWriters } from "../scheduling/single-writers.ts";
 import { joined } from "../scheduling/reasons.ts";
 import { lastThatRan, mayFail } from "../versions/versions.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -46,6 +46,7 @@ interface Parts {
   readonly preparation: Preparation;
   readonly disruptions: Disruptions;
   readonly trials: TrialStatus;
+  readonly writers: SingleWriters;
 }
 
 export class ReplicaController implements Controller {
@@ -54,7 +55,6 @@ export class ReplicaController implements Controller {
   readonly #succession = new ReplacementController();
   readonly #evictions = new Evictions();
   readonly #starts = new OrderedStarts();
-  readonly #writers = new SingleWriters();
   /** The empty slots are being filled with the last working version. */
   #isRepairing = false;
   #deadline: Instant | undefined;
@@ -130,8 +130,8 @@ export class ReplicaController implements Controller {
     if (move !== undefined) leaving.set(move.promise, move.reason);
     this.#succession.advance(step, pace, { isInVain, toGo: leaving, disruptions: this.#parts.disruptions });
     const leased = slotsUnderOldLease(step);
-    const writers = this.#writers.check(step, wanted.missing);
-    this.#waitFor(this.#writers);
+    const writers = this.#parts.writers.check(step, wanted.missing);
+    this.#waitFor(this.#parts.writers);
     const empty = wanted.missing.filter(
       (slot) => !kept.has(slot) && !leased.has(slot) && !writers.slots.has(slot),
     );

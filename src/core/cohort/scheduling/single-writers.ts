@@ -4,7 +4,7 @@
  */
 import { bootstrapIndex } from "../../../model/cohort/cohort-record.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
-import type { NodeId } from "../../../model/ids.ts";
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { silentWriterAdvice } from "../../../model/scheduling/unschedulable.ts";
@@ -71,7 +71,18 @@ export class SingleWriters {
       const shown = silent.length === 0 && isForeign ? rivals : lost;
       awaited.push(...[...new Set(shown)].map((node) => ({ replica, node })));
     }
+    for (const { id, replica } of state.promises.values())
+      if (this.withholds(step, id)) awaited.push(...[...new Set(rivals)].map((node) => ({ replica, node })));
     return { slots, reasons: writerReasons(awaited, fleet) };
+  }
+
+  /** Returns whether an inherited award must wait. The ancestor may have dropped it, and filled the slot elsewhere. */
+  withholds(step: LeaderStep, id: PromiseId): boolean {
+    const { state } = step;
+    const promise = state.promises.get(id);
+    if (promise?.stage !== "awarded" || !hasSingleWriters(state.spec)) return false;
+    const mayHaveRival = this.#lineageWait !== undefined || silentAncestorVoters(step).length > 0;
+    return mayHaveRival && !hasRunSlot(state, promise.replica);
   }
 
   /** Returns the wait for the nodes that are `silent` now or were so before, or undefined once it is over. */
