@@ -136,6 +136,11 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return this.#state !== undefined && (this.#leader?.trials.isOnFirstTrial(this.#state) ?? false);
   }
 
+  /** The reason why a job or a run-once replica waits. Only the leader knows it. */
+  get wait(): RunWait | undefined {
+    return this.#leader && (this.#leader.jobs.wait ?? this.#awaitedNodes.wait);
+  }
+
   leaderFacts(now: Instant): LeaderFacts {
     const leader = this.#leader;
     if (leader === undefined) return {};
@@ -145,7 +150,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       imageCopies: leader.standby.status(step),
       isOnFirstTrial: this.isOnFirstTrial,
       trialsLeftMs: leader.trials.remainingMs(step.state, now),
-      wait: leader.jobs.wait ?? this.#awaitedNodes.wait,
+      wait: this.wait,
     };
   }
 

@@ -286,6 +286,10 @@ export class CohortMember {
     return this.#cohort.isOnFirstTrial;
   }
 
+  get wait(): LeaderFacts["wait"] {
+    return this.#cohort.wait;
+  }
+
   get leaderFacts(): LeaderFacts {
     return this.#cohort.leaderFacts(this.#ports.clock.now());
   }

@@ -7,6 +7,7 @@ import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { hasFailed } from "../../model/jobs/job-problems.ts";
 import type { Run } from "../../model/jobs/job.ts";
+import type { RunWait } from "../../model/jobs/run-wait.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import { withProblems, type DiagnosedDeployment } from "../../model/problems/diagnosis.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
@@ -22,6 +23,7 @@ interface Cohort {
   readonly state: CohortState | undefined;
   readonly isLeader: boolean;
   readonly leader: NodeId | undefined;
+  readonly wait?: RunWait | undefined;
 }
 
 export function deploymentMetrics(
@@ -29,14 +31,14 @@ export function deploymentMetrics(
   fleet: FleetView,
   nowMs: number,
 ): readonly MetricFamily[] {
-  const all = cohorts.flatMap(({ state, isLeader, leader }) => {
+  const all = cohorts.flatMap(({ state, isLeader, leader, wait }) => {
     if (state?.status !== "active" || (!isLeader && leader !== undefined)) return [];
     const freshness = {
       source: isLeader ? "steward" : "member",
       node: leader ?? "",
       index: state.index,
     } as const;
-    const view = withProblems(deploymentView(state, fleet, leader, freshness), { nowMs });
+    const view = withProblems(deploymentView(state, fleet, leader, freshness, { wait }), { nowMs });
     return { ...view, runs: state.job?.runs ?? [] };
   });
   // The two `last_..._timestamp` metrics can be computed from the run history, because the history always

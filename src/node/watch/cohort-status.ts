@@ -2,6 +2,7 @@
  * Pure functions that convert a cohort's state into the status updates and history that watch clients
  * receive.
  */
+import type { LeaderFacts } from "../../core/cohort/machine.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { KeptHistory } from "../../core/watch/bookmark.ts";
 import { lineageIn, originOf } from "../../core/watch/position.ts";
@@ -27,18 +28,12 @@ export function statusUpdateOf(
   {
     node,
     isLeader,
-    isOnFirstTrial = false,
-  }: { readonly node: NodeId; readonly isLeader: boolean; readonly isOnFirstTrial?: boolean },
+    ...facts
+  }: { readonly node: NodeId; readonly isLeader: boolean } & Pick<LeaderFacts, "isOnFirstTrial" | "wait">,
 ): StatusUpdate {
   const { group, index, historyCount } = state;
   const source = isLeader ? "steward" : "member";
-  const fullView = deploymentView(
-    state,
-    fleet,
-    isLeader ? node : undefined,
-    { source, node, index },
-    { isOnFirstTrial },
-  );
+  const fullView = deploymentView(state, fleet, isLeader ? node : undefined, { source, node, index }, facts);
   const { spec, epoch: _epoch, freshness: _freshness, ...view } = fullView;
   const { containers, labels } = spec.template;
   const is: WatchedDeployment = {

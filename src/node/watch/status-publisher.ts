@@ -178,14 +178,15 @@ export class StatusPublisher {
     const isDeleted = state.status === "deleted";
     const isLeader = member.isCurrentLeader && !isDeleted;
     if (!isLeader && !isDeleted && !(wasLeaderless && isLeaderless(member))) return undefined;
-    const { isOnFirstTrial } = member;
-    const cache = this.#cache.get(state);
+    const { isOnFirstTrial, wait } = member;
+    // The end of a first version's trial, and a job's wait, change the status but not the state.
+    const isCacheable = !isOnFirstTrial && wait === undefined;
+    const cache = isCacheable ? this.#cache.get(state) : undefined;
     const statusUpdate =
       cache?.isSteward === isLeader
         ? cache
-        : statusUpdateOf(state, view, { node: peers.self, isLeader, isOnFirstTrial });
-    // The end of a first version's trial changes the status, but not the state.
-    if (!isOnFirstTrial) this.#cache.set(state, statusUpdate);
+        : statusUpdateOf(state, view, { node: peers.self, isLeader, isOnFirstTrial, wait });
+    if (isCacheable) this.#cache.set(state, statusUpdate);
     return statusUpdate;
   }
 

@@ -311,7 +311,7 @@ export function deploymentFieldsOf(is: ViewRules) {
     ...dataFieldsOf(is),
     copies: optional(described(v.array(copiesViewOf(is)), "The copies of replicated volumes.")),
     imageCopies: optional(described(imageCopiesOf(is), "Absent if no copy is needed, and in a watch.")),
-    wait: optional(described(runWaitOf(is), "Why a job or a run-once replica waits. Absent in a watch.")),
+    wait: optional(described(runWaitOf(is), "Why a job or a run-once replica waits.")),
     unplaced: described(texts, "Why replicas cannot be scheduled, one line per reason."),
     obstacles: optional(
       described(
