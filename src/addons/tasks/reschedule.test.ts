@@ -8,7 +8,7 @@ import { TaskApi } from "./task-api.ts";
 import type { Task } from "./task.ts";
 
 test.each(["stays off", "reboots"])(
-  "when a node %s, its running tasks are restarted and its finished tasks are not",
+  "a short cut restarts no task, and a node that %s has only its running tasks restarted",
   async (fate) => {
     const node = await createMemoryNode({ nodes: 3 });
     const stop = new AbortController();
@@ -46,9 +46,23 @@ test.each(["stays off", "reboots"])(
         ({ Name }) => Name === "plain",
       );
       for (const name of ["n1", "n2"]) await node.muster(`node uncordon ${name}`);
-      node.world.powerOff(node.world.node(3));
-      if (fate === "reboots") await node.world.startAgent(node.world.node(3));
+      const { world } = node;
       const restarts = (): readonly string[] => logged.filter((line) => line.startsWith("restarted"));
+      const waiting = (count: number) =>
+        waitFor(`${count} tasks wait`, async () => {
+          const views = await client.deployments(self.namespace);
+          return views.filter((view) => "wait" in view).length === count || notYet(restarts().join());
+        });
+      for (const other of [1, 2]) world.net.cut(world.node(3).id, world.node(other).id);
+      await waiting(2);
+      world.net.healAll();
+      await waiting(0);
+      await reach(states, ({ NodeID }) => NodeID === "n3");
+      expect(restarts()).toEqual([]);
+      world.powerOff(world.node(3));
+      await waiting(2);
+      if (fate === "reboots") await world.startAgent(world.node(3));
+      else await node.muster("recover --lost-are-off");
       await waitFor("a task is restarted", async () => restarts()[0]);
       await reach(states, ({ NodeID, State }) => fate === "reboots" || (NodeID === "n3") === State > 2);
       expect(restarts()).toEqual([expect.stringContaining(`task-${plain?.ID}`)]);

@@ -3,6 +3,7 @@
  * deployment.
  */
 import { asRegistryImage } from "../../model/images/own-image.ts";
+import { taskLabel } from "../../model/jobs/run-wait.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import type { ManifestFields } from "../addon.ts";
@@ -11,11 +12,6 @@ import { isMap } from "../../model/is-map.ts";
 const states = { pending: 0, scheduled: 1, running: 2, completed: 3, failed: 4 } as const;
 /** Go's zero time. */
 const zeroTime = "0001-01-01T00:00:00Z";
-/**
- * The label that stores the task's fields. The command is omitted, because users with the viewer role can
- * read labels but must not see commands.
- */
-const taskLabel = "muster.task";
 const entriesMax = 64;
 
 type Texts = Readonly<Record<string, string>>;
@@ -115,6 +111,7 @@ export function manifestOf({ Command, ...task }: Task): ManifestFields {
     throw invalid("NodeSelectors: expected valid label names");
   return {
     name: deploymentOf(task.ID),
+    // The label omits the command, because users with the viewer role can read labels but must not see commands.
     labels: { [taskLabel]: JSON.stringify(task) },
     image: asRegistryImage(task.Image),
     ...(Command === null || Command.length === 0 ? {} : { command: Command }),
@@ -131,12 +128,14 @@ export function manifestOf({ Command, ...task }: Task): ManifestFields {
 }
 
 /**
- * Returns whether the task was interrupted: the task's node died while the task ran, or the node restarted
- * and has no exit code for the task.
+ * Returns whether the task was interrupted: the task's node was lost and is no longer awaited, or the node
+ * restarted and has no exit code for the task.
  */
-export function isInterrupted(view: Pick<DeploymentView, "desired" | "replicas" | "templateHash">): boolean {
+export function isInterrupted(
+  view: Pick<DeploymentView, "desired" | "replicas" | "templateHash" | "wait">,
+): boolean {
   const current = view.replicas.filter(({ templateHash }) => templateHash === view.templateHash);
-  return view.desired > 0 && current.length > 0 && current.every(isLost);
+  return view.desired > 0 && view.wait === undefined && current.length > 0 && current.every(isLost);
 }
 
 function isLost({ phase, exitCode }: ReplicaView): boolean {

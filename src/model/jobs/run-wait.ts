@@ -21,3 +21,6 @@ export interface RunWait {
   /** The wall-clock time at which the wait ends by itself, if it does. */
   readonly untilMs?: number;
 }
+
+/** Marks a task of the tasks add-on. A task that can finish gets the same wait as a job's attempt. */
+export const taskLabel = "muster.task";

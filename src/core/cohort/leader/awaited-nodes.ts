@@ -6,7 +6,7 @@
 import { maintenanceGraceMs, staysThroughShutdown } from "../../../model/fleet/maintenance.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { activeRuns } from "../../../model/jobs/job-state.ts";
-import { silenceWaitMs, type RunWait } from "../../../model/jobs/run-wait.ts";
+import { silenceWaitMs, taskLabel, type RunWait } from "../../../model/jobs/run-wait.ts";
 import type { Instant } from "../../machine.ts";
 import { nodeName, type KnownFleet } from "../fleet.ts";
 import { isWantedSlot } from "../slots.ts";
@@ -80,12 +80,13 @@ function isWanted(state: CohortState, promise: PromiseRecord): boolean {
   return isServing(promise) && !isOutdated(state, promise) && isWantedSlot(state, promise.replica);
 }
 
-/** Returns whether the promise is an attempt of a job, or a run-once replica, whose end is unknown. */
+/** Returns whether the promise is an attempt of a job, a run-once replica or a task, whose end is unknown. */
 export function isOpenAttempt(state: CohortState, promise: PromiseRecord): boolean {
   const { job, templates } = state;
   if (!isOccupying(promise) || promise.phase === "completed") return false;
   if (job === undefined) {
-    const { restart, oneOff } = templates.get(promise.templateHash) ?? {};
+    const { restart, oneOff, labels = {} } = templates.get(promise.templateHash) ?? {};
+    if (taskLabel in labels) return restart !== "always" && isWanted(state, promise);
     // Once it is known to have started, the replica is never replaced. Only `muster run` then needs a verdict.
     const isUndecided = promise.phase === "admitted" || oneOff !== undefined;
     return restart === "never" && isUndecided && isWanted(state, promise);
