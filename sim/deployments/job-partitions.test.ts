@@ -2,9 +2,11 @@
 import { afterEach, expect, test } from "bun:test";
 import { createRng } from "../../src/core/rng.ts";
 import { formatRunWait } from "../../src/format/job-status.ts";
+import { specOf, workload } from "../../src/kubernetes/translate/testing/objects.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { JobSpec } from "../../src/model/jobs/job.ts";
 import { minorityWaitMs, silenceWaitMs } from "../../src/model/jobs/run-wait.ts";
+import { problemsOfWatched } from "../../src/model/problems/diagnosis.ts";
 import { seeds } from "../../test/rounds.ts";
 import { templateOf } from "../workloads/profile.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
@@ -13,6 +15,7 @@ import { Jobs } from "./jobs-fleet.ts";
 const minuteMs = 60_000;
 const key = { namespace: "default", name: "db" };
 const everyMinute = { schedule: "* * * * *" };
+const fiveInPairs = { completions: 5, parallel: 2 };
 let jobs: Jobs;
 let world: World;
 
@@ -88,12 +91,14 @@ test.each([
   ["the attempt's end", 40_000, 20_000, {}],
   ["the attempt's end, with one try", 40_000, 20_000, { tries: 1 }],
   ["the end of parallel attempts", 70_000, 20_000, { completions: 7, parallel: 3 }],
+  ["a recovery, with one try and unstarted completions", 30_000, 45_000, { tries: 1, ...fiveInPairs }],
+  ["the attempt's end, with one try and unstarted completions", 70_000, 30_000, { tries: 1, ...fiveInPairs }],
 ] as const)(
   "an attempt runs once and to its end if its machine is cut off for %s",
   async (_name, cutMs, ms, job) => {
     await boot(3);
     await cutFor(cutMs, await start(ms, job));
-    await world.run(90_000);
+    await world.run(2 * minuteMs);
     const count = "completions" in job ? job.completions : 1;
     expect(await ownRuns()).toMatchObject([{ result: "ok", tries: count, completed: count }]);
     expect(jobs.begun).toHaveLength(count);
@@ -114,17 +119,115 @@ test.each([{}, { guarantee: "exclusive" }])(
   },
 );
 
-test("an attempt runs once if a machine without the job's log recovers the job", async () => {
-  await boot(5);
-  await start(minuteMs, { completions: 5, parallel: 5 });
-  const node = other(...voters());
-  expect(world.running().some((one) => one.node === node)).toBe(true);
-  cutOff(node);
+test.each([3, 1])(
+  "an attempt runs once if a machine without the log recovers a job with %d tries",
+  async (tries) => {
+    await boot(5);
+    await start(minuteMs, { completions: 5, parallel: 5, tries });
+    const node = other(...voters());
+    expect(world.running().some((one) => one.node === node)).toBe(true);
+    cutOff(node);
+    await world.run(30_000);
+    expect(agentOf(node).cohorts()).toMatchObject([{ isLeader: true }]);
+    world.net.healAll();
+    await world.run(minuteMs);
+    expect([await ownRuns(), jobs.begun.length]).toMatchObject([[{ result: "ok", tries: 5 }], 5]);
+  },
+);
+
+test.each([3, 1])(
+  "an attempt of a later completion runs once if a machine without the log recovers a job with %d tries",
+  async (tries) => {
+    await boot(5);
+    await start(30_000, { completions: 12, parallel: 5, tries });
+    await world.run(30_000);
+    const node = other(...voters());
+    expect(world.running().some((one) => one.node === node)).toBe(true);
+    await cutFor(minuteMs, node);
+    await world.run(2 * minuteMs);
+    expect((await ownRuns()).map(({ result }) => result)).toEqual(["ok"]);
+    expect(jobs.begun.map(({ completion }) => completion).toSorted((a, b) => a - b)).toEqual([
+      ...Array(12).keys(),
+    ]);
+  },
+);
+
+test("a recovered run with one try finishes its attempt, and starts no completion that the lost machines may have run", async () => {
+  await boot(3);
+  const last = await start(minuteMs, { tries: 1, completions: 3, parallel: 1 });
+  for (const node of others(last)) world.powerOff(node);
   await world.run(30_000);
-  expect(agentOf(node).cohorts()).toMatchObject([{ isLeader: true }]);
-  world.net.healAll();
+  await confirmOff(last);
   await world.run(minuteMs);
-  expect([await ownRuns(), jobs.begun.length]).toMatchObject([[{ result: "ok", tries: 5 }], 5]);
+  expect([await ownRuns(), jobs.begun.length]).toMatchObject([[{ result: "lost", completed: 1 }], 1]);
+});
+
+/** Starts a run on each side of a partition, and heals the partition while both are running. */
+async function startOnBothSides(isNewVersion: boolean, side: () => SimulatedNode): Promise<void> {
+  await boot(3);
+  await start(500);
+  await jobs.declare("db", { schedule: "0 0 1 1 *" }, [0, 90_000]);
+  await world.run(5_000);
+  const alone = side();
+  cutOff(alone);
+  await world.run(30_000);
+  for (const node of [other(alone), alone]) {
+    jobs.node = node;
+    if (isNewVersion && node === alone) await jobs.declare("db", {}, [0, 80_000]);
+    else await world.settle(jobs.api.steerRun(key, { kind: "begin-run" }, { requestId: node.name }), 5_000);
+    await world.run(3_000);
+  }
+  world.net.healAll();
+  await world.run(40_000);
+  expect(world.running()).toHaveLength(2);
+}
+
+test.each([
+  ["a run, the leader", false, leader],
+  ["a run, a follower", false, () => other(leader())],
+  ["a new version, the leader", true, leader],
+  ["a new version, a follower", true, () => other(leader())],
+])("a merge lets the different runs of both sides finish: %s", async (_name, isNewVersion, side) => {
+  await startOnBothSides(isNewVersion, side);
+  await world.run(2 * minuteMs);
+  expect((await jobs.runs("db")).map(({ result }) => result)).toEqual(["ok", "ok", "ok"]);
+  expect([jobs.begun.length, world.running().length]).toEqual([3, 0]);
+});
+
+test("ending a run after a merge stops the attempts of both sides", async () => {
+  await startOnBothSides(false, leader);
+  await world.settle(jobs.api.steerRun(key, { kind: "end-run" }, { requestId: "end" }), 5_000);
+  expect(await world.until(() => world.running().length === 0, 15_000)).toBe(true);
+});
+
+test("a Kubernetes Job's pod runs once if its machine is cut off for 3 s", async () => {
+  await boot(3);
+  await cutFor(3_000, await start(minuteMs, defined(specOf(workload({ kind: "Job" })).job, "a job")));
+  await world.run(90_000);
+  expect([await ownRuns(), jobs.begun.length]).toMatchObject([[{ result: "ok", tries: 1 }], 1]);
+});
+
+test("a watch shows the start and the end of a job's wait", async () => {
+  await boot(3);
+  const node = await start(10 * minuteMs);
+  const stop = new AbortController();
+  let problems: readonly string[] = [];
+  const opened = agentOf(other(node)).watch.open({ kinds: ["deployment"], signal: stop.signal });
+  if (!opened.ok) throw new Error(JSON.stringify(opened));
+  const watching = (async () => {
+    for await (const lines of opened.value)
+      for (const line of lines)
+        if ("deployment" in line && "is" in line)
+          problems = problemsOfWatched(line.is, "steward", { nowMs: world.clock.wallMs() }).map(
+            ({ kind }) => kind,
+          );
+  })();
+  cutOff(node);
+  expect(await world.until(() => problems.includes("run-waits"), 20_000)).toBe(true);
+  world.net.healAll();
+  expect(await world.until(() => problems.length === 0, 30_000)).toBe(true);
+  stop.abort();
+  await world.settle(watching, 1_000);
 });
 
 test("a machine that hangs after an award uses up no attempt", async () => {
@@ -295,6 +398,7 @@ test.each(seeds(2, 30))("seed %d: random cuts repeat no work and stop no attempt
   await jobs.declare("once", { ...everyMinute, tries: 1 }, [0, 40_000]);
   await jobs.declare("migration", {}, [0, 150_000]);
   await jobs.declare("parts", { completions: 8, parallel: 3 }, [0, 45_000]);
+  await jobs.declare("parts-once", { completions: 8, parallel: 3, tries: 1 }, [0, 45_000]);
   await world.run(15_000);
   for (let round = 0; round < 3; round++) {
     const ranked = world.nodes

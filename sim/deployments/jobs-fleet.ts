@@ -8,11 +8,13 @@ import { problemsOf } from "../../src/model/problems/diagnosis.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import type { StartedTry } from "../checkers/due-times.ts";
 import { templateOf } from "../workloads/profile.ts";
-import { lanLink, World } from "../world/world.ts";
+import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
 export class Jobs {
   readonly world: World;
   readonly begun: (StartedTry & { readonly job: string; readonly completion: number })[] = [];
+  /** The node that receives requests. The default is the first live node. */
+  node: SimulatedNode | undefined;
   #requests = 0;
 
   constructor(seed: number, nodes: number, recoverAfterMs = 20_000) {
@@ -45,7 +47,7 @@ export class Jobs {
   }
 
   get api() {
-    return defined(this.world.live[0]?.agent, "an agent").deployments;
+    return defined((this.node ?? this.world.live[0])?.agent, "an agent").deployments;
   }
 
   async declare(

@@ -70,7 +70,7 @@ export const adoption: readonly Regression[] = [
   },
   {
     bug: "recovery does not adopt an everywhere replica whose slot the directory does not know",
-    patches: [{ file: "node/bootstrap/recover-cohort.ts", original: "addsSlots: true, ", replacement: "" }],
+    patches: [{ file: "node/bootstrap/recover-cohort.ts", original: "addsSlots: true,", replacement: "" }],
     testFile: "./sim/cohorts/adoption.test.ts",
     testName: "recovery from the directory",
   },

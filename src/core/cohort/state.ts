@@ -70,6 +70,8 @@ export interface PromiseRecord {
   readonly leaseDuration?: LeaseDuration;
   /** `failover: fast` broke the promise while its lease lasted. */
   readonly isBrokenEarly?: true;
+  /** A job's attempt from a merged lineage. No active run has it, and it runs to its end. */
+  readonly isDetached?: true;
   readonly stop?: StopReservation;
   /** Wall clock when this stage or phase began. */
   readonly sinceMs: number;

@@ -48,6 +48,8 @@ export interface Branch extends Ancestor {
 export interface HeldInstance {
   readonly replica: number;
   readonly templateHash: string;
+  /** The completion of a job's attempt. Absent before protocol 7. */
+  readonly completion?: number;
   readonly report: InstanceReport;
 }
 

@@ -33,6 +33,8 @@ export interface ActiveRun {
   readonly tasks: readonly Task[];
   /** The time from which `deadline` counts. Absent while the run is paused, or can have no deadline. */
   readonly sinceMs?: number;
+  /** The lineage before a recovery may have started more attempts, so the run starts none (rule J12). */
+  readonly mayRunElsewhere?: true;
 }
 
 export interface JobState {

@@ -7,6 +7,7 @@ import type { WriteResponse } from "../../api/writes.ts";
 import { applyCommand } from "../../core/cohort/log/apply.ts";
 import { recordWithDeclaration } from "../../core/cohort/cohort-record.ts";
 import { withHeldAttempts } from "../../core/cohort/jobs/joined-runs.ts";
+import { withFrozenRuns } from "../../core/cohort/jobs/recovery.ts";
 import { declaredState, restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
 import { withoutLeases } from "../../core/cohort/lineages/recovered-state.ts";
 import { longestLeaseMs, type CohortState } from "../../core/cohort/state.ts";
@@ -91,18 +92,20 @@ export async function recoverCohort(
   isAutomatic: boolean,
 ): Promise<Outcome<WriteResponse, Problem>> {
   const { record, newest, remains } = left;
+  const isUpgraded = ports.discovery.behind(7).length === 0;
   const known =
     newest === undefined
-      ? defined(
-          declaredState(record, ports.discovery.behind(7).length === 0),
-          "the spec in the cohort record",
-        )
+      ? defined(declaredState(record, isUpgraded), "the spec in the cohort record")
       : withRuns(stateIn(newest.state), record, newest.node);
   const named = {
     ...ports,
     view: await locatedView(ports, [...left.voters, ...remains.map(({ node }) => node)]),
   };
-  const adopted = withAdoptedReplicas(withEpoch(known, left), remains);
+  const adopted = withAdoptedReplicas(
+    withEpoch(isUpgraded ? withFrozenRuns(known) : known, left),
+    remains,
+    isUpgraded,
+  );
   const volumes = await recoverVolumes(named, adopted, left, isAutomatic);
   if (!volumes.ok) return volumes;
   const { state: kept, notes } = volumes.value;
@@ -174,7 +177,11 @@ function withRuns(state: CohortState, record: CohortRecord, node: NodeId): Cohor
 }
 
 /** Adopts the replicas on live nodes, so that they keep running there. */
-function withAdoptedReplicas(state: CohortState, remains: readonly NodeRemains[]): CohortState {
+function withAdoptedReplicas(
+  state: CohortState,
+  remains: readonly NodeRemains[],
+  isUpgraded: boolean,
+): CohortState {
   let next = remains.reduce((known, { node, held }) => withHeldAttempts(known, node, held), state);
   for (const { node, held } of remains) {
     const from = { group: state.group, specVersion: 0, line: [] };
@@ -182,7 +189,15 @@ function withAdoptedReplicas(state: CohortState, remains: readonly NodeRemains[]
     if (held.length > 0)
       next = applyCommand(
         next,
-        { kind: "met", addsSlots: true, node, from, held, ...stamp },
+        {
+          kind: "met",
+          addsSlots: true,
+          ...(isUpgraded && { keepsAttempts: true }),
+          node,
+          from,
+          held,
+          ...stamp,
+        },
         next.index + 1,
         sha256Hex,
       ).state;

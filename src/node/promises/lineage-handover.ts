@@ -87,5 +87,10 @@ export function heldOf(
   return wanted
     .filter(({ terms, report }) => report.phase !== "admitted" || !usedSlots.has(terms.replica))
     .filter(({ terms }) => group === undefined || terms.group === group)
-    .map(({ terms, report }) => ({ replica: terms.replica, templateHash: terms.templateHash, report }));
+    .map(({ terms, report }) => ({
+      replica: terms.replica,
+      templateHash: terms.templateHash,
+      ...(terms.run && { completion: terms.run.completion }),
+      report,
+    }));
 }

@@ -153,7 +153,12 @@ const deleteChange = {
 };
 /** A node's running replicas of one deployment, each with its latest status report. */
 export const heldSchema = v.array(
-  v.object({ replica: countSchema, templateHash: hashSchema, report: reportSchema }),
+  v.object({
+    replica: countSchema,
+    templateHash: hashSchema,
+    completion: v.exactOptional(countSchema),
+    report: reportSchema,
+  }),
 );
 const handoverSchema = v.object({ digest: hashSchema, committedVersion: countSchema });
 const mergedLineagesSchema = v.pipe(
@@ -188,6 +193,7 @@ const metChange = {
   addsSlots: v.exactOptional(v.literal(true)),
   keepsOutcomes: v.exactOptional(v.literal(true)),
   keepsRuns: v.exactOptional(v.literal(true)),
+  keepsAttempts: v.exactOptional(v.literal(true)),
   prefers: v.exactOptional(v.picklist(["own", "other"])),
   handover: v.exactOptional(handoverSchema),
 };
@@ -426,6 +432,7 @@ const promiseRecordSchema = v.object({
   stop,
   isLeftBehind: v.exactOptional(v.literal(true)),
   leaseDuration: v.exactOptional(leaseDurationSchema),
+  isDetached: v.exactOptional(v.literal(true)),
   isBrokenEarly: v.exactOptional(v.literal(true)),
   sinceMs: millisSchema,
   containers: containerReportsSchema,

@@ -136,6 +136,7 @@ const activeRunSchema = v.object({
   templateHash: text,
   nextCompletion: countSchema,
   sinceMs: optional(millisSchema),
+  mayRunElsewhere: flag,
   tasks: v.pipe(
     v.array(
       v.object({

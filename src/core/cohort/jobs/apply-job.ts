@@ -16,6 +16,7 @@ import { note } from "../log/draft.ts";
 import { isWaiting } from "../dependencies.ts";
 import { isServing } from "../state.ts";
 import type { DueChange } from "./commands.ts";
+import { countDetached } from "./joined-runs.ts";
 import {
   addPlaceholder,
   amendRun,
@@ -23,6 +24,7 @@ import {
   expireRun,
   hasRoomForRun,
   isOpen,
+  isStuck,
   isUnstarted,
   jobOf,
   promote,
@@ -49,7 +51,7 @@ export function settleJob(draft: Draft, reports: readonly InstanceReport[] = [])
     promote(draft);
     if (draft.base.job === undefined) followTries(draft, []);
   } else suspendJob(draft, idle);
-  releaseUnbound(draft);
+  releaseUnbound(draft, idle === undefined);
   if (workloadOf(draft.spec).kind !== "job") draft.job = undefined;
   else if (draft.rollout?.isUnderWay === true) draft.rollout = { ...draft.rollout, isUnderWay: false };
 }
@@ -101,10 +103,14 @@ function followPause(draft: Draft): void {
   if (waiting?.cause === "schedule") closeRun(draft, waiting.number, "skipped", causeText("job-paused"));
 }
 
-function releaseUnbound(draft: Draft): void {
+function releaseUnbound(draft: Draft, keepsDetached: boolean): void {
   const bound = new Set(activeTasks(jobOf(draft)).map(({ promise }) => promise));
   for (const promise of draft.promises.values()) {
     if (!isServing(promise) || bound.has(promise.id)) continue;
+    if (promise.isDetached === true && keepsDetached) {
+      countDetached(draft, promise);
+      continue;
+    }
     draft.promises.set(promise.id, { ...promise, stage: "releasing", sinceMs: draft.atMs });
     note(draft, { kind: "releasing", cause: causeText("attempt-ended") }, promise);
   }
@@ -114,7 +120,9 @@ export function applyDue(draft: Draft, change: DueChange): void {
   const job = jobOf(draft);
   if (change.kind === "too-late") {
     const run = job.runs.find((one) => one.number === change.run && isOpen(one));
-    if (run !== undefined && isUnstarted(job, run))
+    if (activeRuns(job).some((work) => work.number === change.run && isStuck(work)))
+      closeRun(draft, change.run, "lost", causeText("partly-run", { cause: causeText("lost-in-recovery") }));
+    else if (run !== undefined && isUnstarted(job, run))
       closeRun(draft, run.number, "missed", whyNotStarted(draft, run.result));
     return;
   }
@@ -178,6 +186,8 @@ export function applyRunChange(draft: Draft, change: RunChange): Outcome<number,
       });
     if (isOpen(run))
       closeRun(draft, run.number, "ended", causeText("run-stopped", { user: draft.by ?? "a user" }));
+    for (const { isDetached, ...promise } of draft.promises.values())
+      if (isDetached) draft.promises.set(promise.id, promise);
     if (change.expires) expireRun(draft, run.number);
     return ok(run.number);
   }

@@ -15,7 +15,7 @@ export type DueChange =
       /** The current time according to the voters' clocks. */
       readonly nowMs: number;
     }
-  /** `startWithin` has expired. Ignored if the run has started. */
+  /** `startWithin` has expired, or the run `isStuck`. Ignored for any other run that has started. */
   | { readonly kind: "too-late"; readonly run: number };
 
 /** Applies each `deadline` and `expireAfter` that has passed at `nowMs`, counted from the timestamps in the state. */

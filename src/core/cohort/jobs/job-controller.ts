@@ -14,11 +14,11 @@ import type { Leases } from "../leader/leases.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import { PartitionGuard } from "./partition-guard.ts";
-import { isOccupying } from "../state.ts";
+import { isOccupying, isServing } from "../state.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import type { DueChange, JobTimeout } from "./commands.ts";
 import type { RunTimers } from "./run-timers.ts";
-import { isOpen, isPlaceholder, isUnstarted, scheduleKey } from "./runs.ts";
+import { isOpen, isPlaceholder, isStuck, isUnstarted, scheduleKey } from "./runs.ts";
 import { VotersClock } from "./voters-clock.ts";
 import { timeOf, timeoutsOf, type Timeout } from "./timeouts.ts";
 
@@ -73,15 +73,30 @@ export class JobController {
     const templateHash = ready.at(-1)?.templateHash ?? job.work?.templateHash ?? state.templateHash;
     const slots = ready.filter((task) => task.templateHash === templateHash).map(({ slot }) => slot);
     const template = state.templates.get(templateHash) ?? state.spec.template;
+    const stuck = activeRuns(job).find(isStuck);
     const guarded = this.guard.guarding(
       step,
       (change) =>
+        change.kind === "release" ||
+        (change.kind === "too-late" && change.run === stuck?.number) ||
         (change.kind === "due" && change.runMs !== undefined) ||
         (change.kind === "award" &&
           change.awards.some(({ replica }) => foreign.some(({ slot }) => slot === replica))),
     );
     const ofRun = { ...guarded, state: { ...state, templateHash, spec: { ...state.spec, template } } };
     scheduler.advance(ofRun, slots);
+    if (stuck !== undefined && !this.guard.isHolding && !guarded.isInFlight("too-late"))
+      guarded.propose({ kind: "too-late", run: stuck.number });
+    // The node keeps the result of a detached attempt until no other lineage can need it.
+    const ended = [...state.promises.values()].filter(
+      (one) => one.isDetached && isServing(one) && one.phase === "completed",
+    );
+    if (ended.length > 0 && !this.guard.isHolding && !guarded.isInFlight("release"))
+      guarded.propose({
+        kind: "release",
+        promises: ended.map(({ id }) => id),
+        reason: causeText("attempt-ended"),
+      });
     this.#keepTime(guarded, job);
     for (const part of [scheduler, leases, this.clock, this.guard])
       this.#deadline = earlier(this.#deadline, part.deadline());
@@ -111,9 +126,9 @@ export class JobController {
 
   #tasksToStart(step: LeaderStep, job: JobState) {
     const { state, now } = step;
-    const idle = activeRuns(job).flatMap(({ number, templateHash, tasks }) =>
+    const idle = activeRuns(job).flatMap(({ number, templateHash, tasks, mayRunElsewhere }) =>
       tasks
-        .filter(({ promise }) => promise === undefined)
+        .filter(({ promise }) => promise === undefined && mayRunElsewhere !== true)
         .map((task) => ({
           ...task,
           number,

@@ -455,6 +455,25 @@ test("a merge takes the other lineage's result only with `attempts`", () => {
   expect([log.state.job?.work, log.results.at(-1)]).toEqual([undefined, "ok"]);
 });
 
+test("a merge lets an attempt of no run finish only with `keepsAttempts`", () => {
+  const log = scheduled();
+  const report = {
+    promise: "g2/1",
+    seq: 1,
+    phase: "running",
+    ready: true,
+    restarts: 0,
+    sinceMs: 0,
+    containers: [],
+  } as const;
+  const held = [{ replica: 0, templateHash: "h1", report }];
+  const met = { kind: "met", node: "b", from: { group: "g2", specVersion: 0, line: [] }, held } as const;
+  log.write(met);
+  expect(log.serving).toEqual([]);
+  log.write({ ...met, keepsAttempts: true });
+  expect(log.serving).toMatchObject([{ id: "g2/1", isDetached: true }]);
+});
+
 test("a merge adopts a run that only the other lineage has started, and repeating it changes nothing", () => {
   const log = scheduled();
   const other = log.fork();

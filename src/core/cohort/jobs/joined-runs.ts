@@ -3,15 +3,15 @@
  * attempt (rule J11 in docs/internals/protocols/jobs.md).
  */
 import { asCause, causeText } from "../../../model/causes/cause.ts";
-import type { HeldInstance } from "../../../model/cohort/ancestry.ts";
-import type { NodeId } from "../../../model/ids.ts";
+import { handoverPrefix, type HeldInstance } from "../../../model/cohort/ancestry.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { runResults } from "../../../model/jobs/job.ts";
 import { activeRuns, type ActiveRun, type KeptRun, type Task } from "../../../model/jobs/job-state.ts";
 import type { OtherDeclaration } from "../log/commands.ts";
 import { note, type Draft } from "../log/draft.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
 import { amendRun, closeRun, hasRoomForRun, isOpen, jobOf, revise, runOf, withActiveRuns } from "./runs.ts";
-import { nodesMax } from "./tries.ts";
+import { hasSucceeded, nodesMax } from "./tries.ts";
 
 type Attempts = NonNullable<OtherDeclaration["attempts"]>;
 
@@ -20,7 +20,12 @@ interface Progress {
   readonly work: ActiveRun;
 }
 
-export function joinRuns(draft: Draft, { job: other, attempts }: OtherDeclaration): void {
+export function joinRuns(
+  draft: Draft,
+  { job: other, attempts }: OtherDeclaration,
+  from: GroupId,
+  node: NodeId,
+): void {
   if (other === undefined || attempts === undefined || draft.job === undefined) return;
   if (draft.spec.job === undefined || draft.status !== "active") return;
   for (const theirs of other.runs.filter((run) => run.isOfOtherSide !== true)) {
@@ -29,14 +34,29 @@ export function joinRuns(draft: Draft, { job: other, attempts }: OtherDeclaratio
     const work = activeRuns(other).find(isOfRun(theirs));
     const isShared = run !== undefined && isOpen(run) && run.dueMs === theirs.dueMs;
     const isNew = theirs.number >= job.nextNumber && !job.runs.some(({ dueMs }) => dueMs === theirs.dueMs);
+    // An attempt that goes on serves its template, whether or not its run can continue here.
+    if (theirs.cause === "declared" && work?.templateHash === draft.templateHash && begunOf(work.tasks) > 0)
+      revise(draft, { ...job, servedHash: draft.templateHash });
     if (own !== undefined && own.templateHash !== theirs.templateHash) continue;
     if (work === undefined) {
       if (isShared && settles(draft, theirs, run, own)) takeResult(draft, theirs);
-    } else if (isShared && own !== undefined)
-      put(draft, joined({ run, work: own }, { run: theirs, work }), attempts);
-    else if ((isShared || isNew) && work.templateHash === draft.templateHash && hasRoom(draft, work))
+    } else if (isShared && own !== undefined) {
+      const { mayRunElsewhere: _frozen, ...thawed } = own;
+      const knowsAll = work.mayRunElsewhere !== true && completesHandover(draft.base, from, node);
+      put(draft, joined({ run, work: knowsAll ? thawed : own }, { run: theirs, work }), attempts);
+    } else if ((isShared || isNew) && work.templateHash === draft.templateHash && hasRoom(draft, work))
       put(draft, { run: theirs, work }, attempts);
   }
+}
+
+/** Returns whether most voters of the group have handed it over, so that one of them knew each of its awards. */
+function completesHandover(state: CohortState, group: GroupId, node: NodeId): boolean {
+  const { voters = [node] } = state.relations?.line.find((one) => one.group === group) ?? {};
+  return 2 * voters.filter((one) => one === node || hasHandedOver(state, one, group)).length > voters.length;
+}
+
+export function hasHandedOver({ requests }: CohortState, node: NodeId, group: GroupId): boolean {
+  return requests.keys().some((id) => id.startsWith(handoverPrefix(node, group)));
 }
 
 function isOfRun({ number }: KeptRun): (work: ActiveRun) => boolean {
@@ -133,7 +153,12 @@ function put(draft: Draft, { run, work }: Progress, attempts: Attempts): void {
   amendRun(draft, run.number, () => run);
   for (const { slot: replica, promise: id, isBegun } of work.tasks) {
     const attempt = attempts.find(({ promise }) => promise === id);
-    if (attempt === undefined || draft.promises.has(attempt.promise)) continue;
+    const known = draft.promises.get(id ?? "");
+    if (known !== undefined) {
+      const { isDetached: _isDetached, ...attached } = known;
+      draft.promises.set(known.id, attached);
+    }
+    if (attempt === undefined || known !== undefined) continue;
     const promise = adoptedAttempt(attempt, {
       replica,
       isBegun,
@@ -149,6 +174,47 @@ function put(draft: Draft, { run, work }: Progress, attempts: Attempts): void {
   else closeRun(draft, run.number, "failed", causeText("completions-failed", { count }));
 }
 
+/** Adopts the attempts of `node` that no run has, so that they are not stopped halfway. */
+export function keepAttempts(draft: Draft, node: NodeId, held: readonly HeldInstance[]): void {
+  // The attempt of an exclusive job ends with its lease.
+  if (draft.spec.guarantee !== undefined) return;
+  for (const one of held.filter((it) => isUnknown(draft, it))) {
+    const promise = heldAttempt(node, one);
+    const { phase, containers } = one.report;
+    draft.promises.set(promise.id, { ...promise, phase, containers, isDetached: true });
+    note(draft, { kind: "promised", cause: causeText("adopted") }, promise);
+  }
+}
+
+/** Adds the new success of a detached attempt to the run that the merge has listed as lost. */
+export function countDetached(
+  draft: Draft,
+  { id, node, phase, templateHash, containers }: PromiseRecord,
+): void {
+  if (phase !== "completed" || (draft.base.promises.get(id)?.phase ?? phase) === phase) return;
+  const job = jobOf(draft);
+  const run = job.runs.findLast(
+    (one) =>
+      one.isOfOtherSide &&
+      one.result === "lost" &&
+      one.templateHash === templateHash &&
+      one.nodes.includes(node),
+  );
+  if (run === undefined || !containers.every(hasSucceeded)) return;
+  const { reason: _reason, ...counted } = { ...run, completed: run.completed + 1, endedMs: draft.atMs };
+  const next: KeptRun =
+    counted.completed < run.completions ? { ...run, ...counted } : { ...counted, result: "ok" };
+  revise(draft, { ...job, runs: job.runs.with(job.runs.indexOf(run), next) });
+}
+
+function isUnknown({ promises, history }: Draft | CohortState, { report }: HeldInstance): boolean {
+  return !promises.has(report.promise) && !history.some((line) => line.promise === report.promise);
+}
+
+function heldAttempt(node: NodeId, { report: { promise, sinceMs }, ...held }: HeldInstance): PromiseRecord {
+  return adoptedAttempt({ promise, node }, { ...held, isBegun: true, sinceMs });
+}
+
 /**
  * Returns a recovered state with the attempts that `node` runs. The surviving state may lack their promises, and
  * the new leader would then stop them.
@@ -160,18 +226,16 @@ export function withHeldAttempts(
 ): CohortState {
   if (state.job === undefined) return state;
   const promises = new Map(state.promises);
-  const unknown = held.filter(
-    ({ report }) =>
-      !promises.has(report.promise) && !state.history.some((line) => line.promise === report.promise),
-  );
+  const unknown = held.filter((one) => isUnknown(state, one));
   const active = activeRuns(state.job).map((work) => {
     const tasks = work.tasks.map((task): Task => {
       const found = unknown.find(
-        (one) => one.replica === task.slot && one.templateHash === work.templateHash,
+        ({ replica, templateHash, completion = task.completion }) =>
+          replica === task.slot && templateHash === work.templateHash && completion === task.completion,
       );
       if (found === undefined || promises.has(task.promise ?? "")) return task;
-      const { promise, sinceMs } = found.report;
-      promises.set(promise, adoptedAttempt({ promise, node }, { ...found, isBegun: true, sinceMs }));
+      const { promise } = found.report;
+      promises.set(promise, heldAttempt(node, found));
       return { ...task, promise };
     });
     return { ...work, tasks };

@@ -3,15 +3,16 @@
  * docs/internals/protocols/jobs.md). The membership protocol needs seconds to notice a partition, so the leader
  * polls the nodes before it logs a due time, an award or the loss of an attempt.
  */
-import { handoverPrefix } from "../../../model/cohort/ancestry.ts";
 import { bootstrapIndex } from "../../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { activeRuns } from "../../../model/jobs/job-state.ts";
 import { minorityWaitMs, type RunWait } from "../../../model/jobs/run-wait.ts";
 import type { Instant } from "../../machine.ts";
+import { isKnownOff } from "../fleet.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { usesLeases } from "../leader/leases.ts";
 import type { OwnChange } from "../log/commands.ts";
+import { hasHandedOver } from "./joined-runs.ts";
 import { runOf } from "./runs.ts";
 
 /** The timeout of a poll, and the pause after one that has failed. */
@@ -153,13 +154,12 @@ function isWeakerSide(step: LeaderStep, silent: number): boolean {
 }
 
 /** Returns whether half of the voters of an earlier lineage are unreachable, and have never handed that lineage over. */
-function mayHaveLivingAncestor({ state: { relations, requests }, fleet }: LeaderStep): boolean {
-  return (relations?.line ?? []).some(({ group, voters = [] }) => {
-    const unheard = voters.filter((node) => {
-      const { hasLeft, isForgotten, isOff } = fleet.dead.get(node) ?? {};
-      if (fleet.alive.has(node) || hasLeft || isForgotten || isOff) return false;
-      return !requests.keys().some((id) => id.startsWith(handoverPrefix(node, group)));
-    });
+function mayHaveLivingAncestor({ state, fleet }: LeaderStep): boolean {
+  return (state.relations?.line ?? []).some(({ group, voters = [] }) => {
+    const unheard = voters.filter(
+      (node) =>
+        !fleet.alive.has(node) && !isKnownOff(fleet.dead.get(node)) && !hasHandedOver(state, node, group),
+    );
     return 2 * unheard.length >= voters.length;
   });
 }

@@ -5,7 +5,14 @@
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { Branch } from "../../../model/cohort/ancestry.ts";
 import { mergedRunsKept, runsKept, type Run } from "../../../model/jobs/job.ts";
-import { activeRuns, noRuns, type JobState, type KeptRun, type Task } from "../../../model/jobs/job-state.ts";
+import {
+  activeRuns,
+  noRuns,
+  type ActiveRun,
+  type JobState,
+  type KeptRun,
+  type Task,
+} from "../../../model/jobs/job-state.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { Draft } from "../log/draft.ts";
 import type { CohortState } from "../state.ts";
@@ -23,10 +30,24 @@ function lost(run: KeptRun, reason: Cause, atMs: number): KeptRun {
     : run;
 }
 
+/** Keeps the active runs of a job with `tries: 1` open through a recovery, so that their attempts can finish. */
+export function withFrozenRuns(state: CohortState): CohortState {
+  const { job, spec, promises } = state;
+  if (job === undefined || spec.guarantee !== undefined || spec.job?.tries !== 1) return state;
+  const known = ({ promise = "", ...task }: Task): Task =>
+    promises.has(promise) ? { ...task, promise } : task;
+  const active = activeRuns(job).map((work): ActiveRun => ({
+    ...work,
+    tasks: work.tasks.map(known),
+    mayRunElsewhere: true,
+  }));
+  return { ...state, job: withActiveRuns(job, active) };
+}
+
 /**
  * Returns the job's state after recovery from quorum loss. The surviving log may lack the last entries, which
  * may have started more attempts. If the job must not run twice, its unfinished runs therefore get the result
- * `lost`. The exception is an active run whose remaining attempts all have a known promise.
+ * `lost`. The exceptions are the runs of `withFrozenRuns`, and runs whose remaining attempts all have a promise.
  */
 export function jobRecovered({ job, spec, promises }: CohortState, atMs: number): JobState | undefined {
   if (job === undefined) return undefined;
@@ -34,8 +55,9 @@ export function jobRecovered({ job, spec, promises }: CohortState, atMs: number)
   if (spec.guarantee === undefined && spec.job?.tries !== 1) return { ...job, sharedBelow };
   const followed = activeRuns(job).filter(
     (work) =>
-      work.nextCompletion === work.settings.completions &&
-      work.tasks.every(({ promise }) => promise !== undefined && promises.has(promise)),
+      work.mayRunElsewhere ??
+      (work.nextCompletion === work.settings.completions &&
+        work.tasks.every(({ promise }) => promise !== undefined && promises.has(promise))),
   );
   const goesOn = (run: Run): boolean => followed.some(({ number }) => number === run.number);
   const runs = job.runs.map((run) => (goesOn(run) ? run : lost(run, causeText("lost-in-recovery"), atMs)));

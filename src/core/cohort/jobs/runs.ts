@@ -187,6 +187,11 @@ export function expireRun(draft: Draft, number: number): void {
   revise(draft, jobOf(draft));
 }
 
+/** Returns whether the run has no attempt left, and may start none. */
+export function isStuck({ mayRunElsewhere, tasks }: ActiveRun): boolean {
+  return mayRunElsewhere === true && tasks.every(({ promise }) => promise === undefined);
+}
+
 /** Returns whether no attempt of the run has been awarded to a node. */
 export function isUnstarted(job: JobState, { number, tries }: Run): boolean {
   const tasks = activeRuns(job).find((work) => work.number === number)?.tasks ?? [];

@@ -136,6 +136,7 @@ function awardedTo({ promises, base }: Draft, work: ActiveRun, { slot }: Task): 
       (one) =>
         one.replica === slot &&
         isServing(one) &&
+        one.isDetached !== true &&
         one.templateHash === work.templateHash &&
         (base.job === undefined || !base.promises.has(one.id)),
     );
@@ -174,7 +175,7 @@ function endOf({ promises, history }: Draft, id: string, { settings }: ActiveRun
  * Returns whether the container succeeded. A container that the agent stopped counts as failed even with exit
  * code 0, unless it is a sidecar.
  */
-function hasSucceeded({ exitCode, lastEnd }: ContainerReport): boolean {
+export function hasSucceeded({ exitCode, lastEnd }: ContainerReport): boolean {
   if (exitCode !== 0 || lastEnd === undefined) return exitCode === 0;
   const end = parseCause(lastEnd);
   return end.code === "exited" ? end.fields.code === "0" : end.code === "sidecar-stopped";

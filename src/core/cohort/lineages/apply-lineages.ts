@@ -13,7 +13,7 @@ import { isSameVersion } from "../../../model/deployment/spec-version.ts";
 import { keepsData } from "../../../model/deployment/template.ts";
 import type { UserChange, OtherDeclaration, RequestStamp } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
-import { joinRuns } from "../jobs/joined-runs.ts";
+import { joinRuns, keepAttempts } from "../jobs/joined-runs.ts";
 import { mergeJob } from "../jobs/recovery.ts";
 import { applyEverywhereSlots } from "../scheduling/everywhere.ts";
 import { isWantedSlot, wantedSlots } from "../slots.ts";
@@ -75,10 +75,9 @@ export function applyLineageMerge(
     ...omitUndefined({ handover: merged }),
   };
   if (from.group !== draft.base.group) draft.relations = withMerged(draft.relations, known);
-  if (declared !== undefined) joinRuns(draft, declared);
+  if (declared !== undefined) joinRuns(draft, declared, from.group, node);
   mergeJob(draft, from, declared?.job, keepsRuns);
-  // A job's replicas are adopted only with their runs.
-  if (workloadOf(draft.spec).kind === "job") return;
+  if (workloadOf(draft.spec).kind === "job") return change.keepsAttempts && keepAttempts(draft, node, held);
   if (addsSlots === true) addSlots(draft, held);
   for (const one of held) adoptReplica(draft, node, one);
 }

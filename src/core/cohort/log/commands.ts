@@ -151,6 +151,8 @@ type RequestedChange =
       readonly addsSlots?: true;
       /** Added by the leader: a job keeps more runs of other lineages, also from before their last recovery. */
       readonly keepsRuns?: true;
+      /** Added by the leader: a job's attempts in `held` run to their end. */
+      readonly keepsAttempts?: true;
       /** Added by the leader: a conflict does not change what the version history says about a version. */
       readonly keepsOutcomes?: true;
       /** Added by the leader: this lineage's spec or the other's stays, and the remaining one is a conflict. */

@@ -5,7 +5,7 @@
  * - `opensConflict`, `endsConflicts`, `restatesSpec` and `prefers` in lineages/conflicts.test.ts
  * - `checksEnds` and `keepsCopies` in versions/single-replica.test.ts
  * - `keepsRuns` of `met` in jobs/jobs.test.ts
- * - `attempts` of `met` in jobs/jobs.test.ts
+ * - `attempts` and `keepsAttempts` of `met` in jobs/jobs.test.ts
  * - `fencesByEpoch` in locks/apply-locks.test.ts
  * - `keepsCurrent` and `staysCurrent` in storage/copies.test.ts
  */

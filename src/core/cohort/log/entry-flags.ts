@@ -26,6 +26,7 @@
  * | `addsSlots`        | `met`              | adds no slots for the replicas of an `everywhere` deployment            |
  * | `keepsRuns`        | `met`              | keeps fewer runs of the other lineages                                  |
  * | `attempts`         | `met`              | takes neither the results nor the attempts of the other lineage's runs  |
+ * | `keepsAttempts`    | `met`              | stops the attempts of the runs that this lineage cannot continue        |
  * | `keepsRuns`        | `move`             | releases a replica that runs once                                       |
  * | `fencesByEpoch`    | `locks`            | takes the first fence of an epoch from the wall clock                   |
  * | `isExact`          | `job-timeout`      | also applies all timeouts with earlier timestamps                       |
@@ -81,8 +82,15 @@ export function asLogged(
   };
   if (change.kind === "met" && state !== undefined) {
     const slots = isEverywhere(state.spec.place) ? ({ addsSlots: true } as const) : {};
-    const runs = state.job && ({ keepsRuns: true } as const);
-    const met = { ...withoutRotation(withKnownAttempts(change, fleet), state), ...flags, ...slots, ...runs };
+    const isUpgraded = outdatedNodeNames(fleet, 7).length === 0;
+    const runs =
+      state.job && ({ keepsRuns: true, ...(isUpgraded && ({ keepsAttempts: true } as const)) } as const);
+    const met = {
+      ...withoutRotation(isUpgraded ? change : withoutAttempts(change), state),
+      ...flags,
+      ...slots,
+      ...runs,
+    };
     return met.declared === undefined ? met : { ...met, comparesSettings: true, keepsOutcomes: true };
   }
   if (change.kind === "configs") return { ...change, ...flags, keepsLoaded: true };
@@ -132,11 +140,8 @@ function endsConflicts(state: CohortState, change: UserChange, by: string | unde
 }
 
 /** The losing lineage's node adds `attempts`, which a voter on an older release would ignore. */
-function withKnownAttempts<Met extends Extract<UserChange, { kind: "met" }>>(
-  change: Met,
-  fleet: KnownFleet,
-): Met {
-  if (change.declared === undefined || outdatedNodeNames(fleet, 7).length === 0) return change;
+function withoutAttempts<Met extends Extract<UserChange, { kind: "met" }>>(change: Met): Met {
+  if (change.declared === undefined) return change;
   const { attempts: _attempts, ...declared } = change.declared;
   return { ...change, declared };
 }
