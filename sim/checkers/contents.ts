@@ -34,8 +34,8 @@ interface Conflict {
   readonly at: number;
   /** The key of the conflict's event, or only its cause, with which the key ends. */
   readonly event: string;
-  /** Set if an agent has logged the conflict, and whether that has raised its machine's warning. */
-  readonly line?: "warning" | "plain";
+  /** Set if an agent has logged the conflict: its machine and the object. */
+  readonly loggedAs?: string;
 }
 
 const readTimeoutMs = 10_000;
@@ -57,6 +57,8 @@ export class ContentChecker {
   readonly #conflicts: Conflict[] = [];
   /** The conflict events that a user can see. */
   readonly #visible = new Set<string>();
+  /** When each machine last raised its warning for each object. */
+  readonly #warnedAt = new Map<string, number>();
   /** For each cohort, the cohort that a user created and from which it was recovered. */
   readonly #origins = new Map<GroupId, GroupId>();
 
@@ -97,11 +99,10 @@ export class ContentChecker {
         ? final === undefined || content !== this.#deletionOf(final.group)
         : final !== undefined && content === this.#contentOf(final);
     const conflicts = this.#conflicts.filter(({ discarded, at }) => reached.has(discarded) && at >= sentAt);
-    const isShown = ({ event, line }: Conflict): boolean =>
-      line === "warning" || this.#visible.values().some((key) => key.endsWith(event));
+    const isShown = ({ event, at, loggedAs = "" }: Conflict): boolean =>
+      (this.#warnedAt.get(loggedAs) ?? -Infinity) >= at ||
+      this.#visible.values().some((key) => key.endsWith(event));
     if (reached.values().some(isFinal) || conflicts.some(isShown)) return undefined;
-    const isLogged = conflicts.some(({ line }) => line !== undefined);
-    if (isExempt("conflict only in an agent's log", isLogged)) return undefined;
     if (isExempt("write only on lost machines", this.#logs.isOnlyOnGoneNodes(requestId))) return undefined;
     const end = final === undefined ? "nothing" : `[${this.#contentOf(final)}]`;
     return `X6: ${requestId} (${what}) is lost without a conflict: it led to [${[...reached].at(-1) ?? ""}], but ${end} remains`;
@@ -145,13 +146,14 @@ export class ContentChecker {
       this.#conflicts.push({ discarded, at: this.#world.clock.now(), event: keyOf(event) });
   }
 
-  /** A conflict of a document, or of a deployment whose history is gone, is a line in an agent's log. */
-  #warned(node: SimulatedNode, { logCode, warning, deployment, replicas }: LogFields): void {
+  /** A conflict of a document, or of a deployment whose history is gone, is a warning of a machine. */
+  #warned(node: SimulatedNode, { logCode, deployment, replicas }: LogFields): void {
     const isNamed = ({ spec }: CohortState): boolean => deploymentName(spec) === deployment;
     const applied = (node.agent?.cohorts() ?? []).flatMap(({ state }) => state ?? []).filter(isNamed);
     if (logCode === "discarded-by-conflict") this.#see(applied.flatMap(({ history }) => history));
-    const line = warning === "discarded-change" ? "warning" : "plain";
-    if (line === "plain" && logCode !== "discarded-by-deletion" && logCode !== "discarded-creation") return;
+    const loggedAs = `${node.name} ${String(deployment)}`;
+    if (logCode === "conflict-warning") this.#warnedAt.set(loggedAs, this.#world.clock.now());
+    if (logCode !== "discarded-by-deletion" && logCode !== "discarded-creation") return;
     // These lines describe the node's own spec.
     for (const state of [...applied, ...this.#logs.statesOn(node).filter(isNamed)])
       if (state.spec.replicas === replicas)
@@ -159,7 +161,7 @@ export class ContentChecker {
           discarded: contentOf(state),
           at: this.#world.clock.now(),
           event: lostSpec(state.spec, 0).cause,
-          line,
+          loggedAs,
         });
   }
 

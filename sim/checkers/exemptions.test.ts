@@ -18,16 +18,11 @@ const voidedCells = new Map(
 );
 
 function isAllowed(exemption: Exemption): boolean {
-  return "openFault" in exemption || voidedCells.get(exemption.row)?.includes(exemption.voidedBy) === true;
+  return voidedCells.get(exemption.row)?.includes(exemption.voidedBy) === true;
 }
 
 test("each exemption names a row of the guarantees, and words that void that row's promise", () => {
   expect(Object.entries(exemptions).filter(([, exemption]) => !isAllowed(exemption))).toEqual([]);
-});
-
-test("no further fault of the product has an exemption", () => {
-  const open = Object.entries(exemptions).filter(([, exemption]) => "openFault" in exemption);
-  expect(open.map(([name]) => name)).toEqual(["conflict only in an agent's log"]);
 });
 
 test("an unknown row, or words from another cell, allow nothing", () => {

@@ -3,10 +3,10 @@
  * docs/reference/guarantees.md, and the words in that row's "voided by" cell that allow it.
  */
 
-export type Exemption =
-  | { readonly row: string; readonly voidedBy: string }
-  /** A fault of the product that is still to be fixed. */
-  | { readonly openFault: string };
+export interface Exemption {
+  readonly row: string;
+  readonly voidedBy: string;
+}
 
 const deployments = "Other deployments, and documents";
 const volumes = "Replicated volumes";
@@ -48,10 +48,6 @@ export const exemptions = {
   "no damage to the last current copy": { row: volumes, voidedBy: "Silent damage" },
   "no damage that leaves no evidence": { row: volumes, voidedBy: "Silent damage" },
   "no restore of a plain volume": { row: "Plain volumes", voidedBy: "or its restore" },
-
-  "conflict only in an agent's log": {
-    openFault: "ps lacks a conflict that no machine is sure of, or whose report never arrives",
-  },
 } as const satisfies Record<string, Exemption>;
 
 export type ExemptionName = keyof typeof exemptions;

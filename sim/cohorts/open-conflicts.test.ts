@@ -79,6 +79,12 @@ function warnedMachines({ world }: Fleet): readonly string[] {
   );
 }
 
+async function restartAll({ world }: Fleet): Promise<void> {
+  for (const node of world.nodes) world.powerOff(node);
+  for (const node of world.nodes) await world.startAgent(node);
+  await world.run(30_000);
+}
+
 test("a conflict outlasts restarts, a recovery and a program's requests, until a user keeps the spec", async () => {
   await inFleet(3, async (fleet) => {
     const { world } = fleet;
@@ -220,14 +226,100 @@ test("a machine that has only missed the deletion and a new creation of a recove
   });
 });
 
-test("a change that loses to a deletion is a warning of its machine", async () => {
+test("a change that loses to a deletion is a warning of its machine, until an operator dismisses it", async () => {
   await inFleet(3, async (fleet) => {
+    const { world } = fleet;
     await fleet.write("declare");
     await duringPartition(fleet, async (majority, minority) => {
       await fleet.write(4, minority);
       await fleet.write("delete", majority);
     });
+    await restartAll(fleet);
+    expect(warnedMachines(fleet)).toEqual([world.node(3).name]);
+    const muster = (words: string) => musterIn({ world, agent: agentOf(world.node(1)) }, words);
+    expect((await muster("nodes")).errors).toContain("muster nodes --dismiss-conflict default/web");
+
+    for (const namespace of ["default", "other"]) {
+      using process = new InProcess([world]);
+      const caller = { name: "eve", role: "editor", namespaces: [namespace] } as const;
+      const client = new MusterClient(process.listen(agentOf(world.node(3)), caller, () => true));
+      const seen = await process.settle(Promise.all([client.listNodes({}), client.status()]));
+      const warning = {
+        kind: "discarded-change",
+        ...(namespace === "default" && { subject: "default/web" }),
+      };
+      expect([seen[0].nodes.flatMap(({ warnings = [] }) => warnings), seen[1].warnings]).toEqual([
+        [warning],
+        [warning],
+      ]);
+      const refusal = await process.settle(
+        client.dismissConflict("default/web").catch((error: unknown) => error),
+      );
+      expect(refusal).toMatchObject({ problem: { code: "forbidden" } });
+    }
+    const metrics = await world.settle(agentOf(world.node(3)).fleet.metrics(), 5_000);
+    expect(metrics?.find(({ name }) => name === "muster_machine_warning")?.samples).toEqual([
+      { labels: { kind: "discarded-change", subject: "" }, value: 1 },
+    ]);
+
+    expect((await muster("nodes --dismiss-conflict default/other")).errors).toContain("no reachable machine");
+    expect((await muster("nodes --dismiss-conflict default/web")).code).toBe(0);
+    await restartAll(fleet);
+    expect(warnedMachines(fleet)).toEqual([]);
+  });
+});
+
+test("a change that loses to two deletions and creations is a conflict of the last deployment", async () => {
+  await inFleet(3, async (fleet) => {
+    await fleet.write("declare");
+    await duringPartition(fleet, async (majority, minority) => {
+      await fleet.write(2, majority);
+      for (const change of ["delete", "declare", "delete", "declare"] as const) {
+        await fleet.write(change, minority);
+        await fleet.world.run(5_000);
+      }
+    });
+    expect(await shown(fleet)).toEqual([expect.stringContaining("changed to 2 replicas")]);
+  });
+});
+
+test("a held update that loses to a deletion is a warning of its machine", async () => {
+  await inFleet(3, async (fleet) => {
+    await fleet.write("declare");
+    const template = singleContainer({ image: "web", env: { RELEASE: "2" } });
+    const update = { ...spec, template, after: { "default/db": "ready" } } as const;
+    const afterVersions = { "default/db": { templateHash: "0".repeat(64), epoch: 1, index: 9 } };
+    const options = { requestId: "held", createOnly: false, afterVersions };
+    await duringPartition(fleet, async (majority, minority) => {
+      await accepted(fleet, agentOf(minority).deployments.declare(update, options));
+      await fleet.write("delete", majority);
+    });
     expect(warnedMachines(fleet)).toEqual([fleet.world.node(3).name]);
+  });
+});
+
+test("a report that no leader takes is a warning, and is sent again after a restart", async () => {
+  await inFleet(3, async (fleet) => {
+    const { world } = fleet;
+    await fleet.write("declare");
+    const steer = (node: SimulatedNode) =>
+      accepted(fleet, agentOf(node).deployments.steer(key, { kind: "pause" }, { requestId: "lost" }));
+    await duringPartition(fleet, async (_majority, minority) => {
+      await steer(minority);
+      const { peers } = agentOf(minority);
+      const call = peers.call.bind(peers);
+      peers.call = (node, method, request, ...rest) =>
+        JSON.stringify(request).includes('"requestId":"discarded/')
+          ? Promise.reject(new Error("refused"))
+          : call(node, method, request, ...rest);
+    });
+    await world.run(15_000);
+    expect([await shown(fleet), warnedMachines(fleet)]).toEqual([[], [world.node(3).name]]);
+    await restartAll(fleet);
+    expect([await shown(fleet), warnedMachines(fleet)]).toEqual([
+      [expect.stringContaining("told to pause")],
+      [],
+    ]);
   });
 });
 
@@ -241,5 +333,9 @@ test("a conflict of a document is a warning of its voters", async () => {
       await put(majority, "kept");
     });
     expect(warnedMachines(fleet)).toContain(fleet.world.node(1).name);
+    const dismissal = agentOf(fleet.world.node(2)).fleet.dismissConflict("default/web");
+    expect(await fleet.world.settle(dismissal, 10_000)).toBe(true);
+    await restartAll(fleet);
+    expect(warnedMachines(fleet)).toEqual([]);
   });
 });

@@ -87,7 +87,11 @@ export const lostChanges: readonly Regression[] = [
   {
     bug: "an interrupted creation is discarded without a conflict if the winner has the same template",
     patches: [
-      { file: "node/bootstrap/discarded-changes.ts", original: "!isDifferent &&", replacement: "true &&" },
+      {
+        file: "node/bootstrap/discarded-changes.ts",
+        original: "return isDifferent ?",
+        replacement: "return false ?",
+      },
     ],
     testFile: "./sim/cohorts/lost-changes.test.ts",
     testName: "a creation that is rolled back after its acknowledgement",

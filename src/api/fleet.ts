@@ -104,6 +104,8 @@ export interface FleetApi {
    * until one of them returns.
    */
   confirmOff(client?: WaitingClient): Promise<Outcome<OffView, Problem>>;
+  /** Ends the machines' warnings about a conflict of `NAMESPACE/NAME`. Returns false if none knows of one. */
+  dismissConflict(name: string): Promise<boolean>;
   /** Returns this node's metrics. */
   metrics(): Promise<readonly MetricFamily[]>;
   /** Returns the scrape targets of the whole fleet: the nodes and replicas that serve metrics. */

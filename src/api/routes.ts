@@ -128,6 +128,7 @@ interface FleetRoutes {
   "PUT /v1/nodes": WithBody<{ node: string; availability: Availability } & DrainOptions, NodeAvailability>;
   "DELETE /v1/nodes": WithQuery<{ node: string; force: boolean }, ForgottenView>;
   "POST /v1/nodes/off": Bare<OffView>;
+  "DELETE /v1/nodes/conflicts": WithQuery<{ name: string }, Empty>;
   "POST /v1/nodes/labels": WithBody<{ node: string } & LabelsAndTaintsChange, MarkedNode>;
   "POST /v1/invites": WithBody<
     { ttlMs: number; once?: boolean; id?: string },

@@ -154,6 +154,11 @@ export class MusterClient {
     return this.#json("POST /v1/nodes/labels", { body: { node, labels, taints } });
   }
 
+  /** Ends the machines' warnings about a conflict of `NAMESPACE/NAME`. */
+  dismissConflict(name: string) {
+    return this.#json("DELETE /v1/nodes/conflicts", { query: { name } });
+  }
+
   /** Confirms that the machines that are lost now are off. */
   confirmOff() {
     return this.#json("POST /v1/nodes/off", {});

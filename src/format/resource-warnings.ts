@@ -1,9 +1,11 @@
 /** The texts of resource warnings. */
 import { manualCommand } from "../model/problems/advice-text.ts";
+import { objectNameOf } from "../model/cohort/conflict.ts";
 import type { ResourceSymptom } from "../model/problems/deployment-problem.ts";
 import type { CgroupFeature } from "../model/usage/cgroup-features.ts";
 import type { ResourceWarning } from "../model/usage/warnings.ts";
 import { sanitize } from "../model/sanitize.ts";
+import { shellWord } from "./shell-quote.ts";
 import { formatReplicaOn } from "./volume-names.ts";
 
 export interface NodeWarningText {
@@ -56,8 +58,8 @@ export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceW
     case "discarded-change":
       return {
         brief: "conflict",
-        what: `${nodeName} has logged a conflict: a change of a document, a store or a deleted deployment was discarded`,
-        next: `search the agent's log there for "discarded-change", and repeat the change if you need it; the warning ends after 24 hours, or when that agent restarts`,
+        what: `${nodeName} reports a conflict: a change of ${subject ?? "a document, a store or a deployment"} was discarded`,
+        next: `repeat the change if you need it (the agent's log there has details); then an operator runs muster nodes --dismiss-conflict ${subject === undefined ? "NAMESPACE/NAME" : shellWord(objectNameOf(subject))}`,
       };
     case "packet-loss":
       return {

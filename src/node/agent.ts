@@ -120,6 +120,7 @@ export class Agent implements NodeApi {
     await modules.volumeMoves.start();
     await modules.promiseTable.start();
     await renewOwnImages(modules.promiseTable, this.#ports.images);
+    await modules.ports.discardedList.load();
     await modules.cohortMembers.load();
     await modules.condition.start();
     await modules.promiseTable.outages.start();
@@ -197,6 +198,7 @@ export class Agent implements NodeApi {
     modules.routing?.close();
     modules.ports.witnessList.close();
     modules.ports.offNodes.close();
+    modules.ports.discardedList.close();
     modules.membership.close();
     await modules.turn.close();
     await modules.transport.close();

@@ -29,6 +29,7 @@ import { openFleet } from "./fleet/open-fleet.ts";
 import type { Routing } from "./fleet/discovery/routing.ts";
 import { CohortSubscriptions } from "./cohorts/subscriptions.ts";
 import { CohortMembers, type CohortMembersPorts } from "./cohorts/cohort-members.ts";
+import type { DiscardedList } from "./fleet/discarded-list.ts";
 import { openRequests, type Requests } from "./requests/requests.ts";
 import { OwnCondition } from "./fleet/node-settings/own-condition.ts";
 import { CloneDetector, cloneCheckMethod } from "./fleet/membership/clone-detector.ts";
@@ -102,6 +103,7 @@ export class Modules {
     readonly discovery: Discovery;
     readonly witnessList: WitnessList;
     readonly offNodes: OffNodes;
+    readonly discardedList: DiscardedList;
     readonly reach: () => Reach;
   };
   readonly condition: OwnCondition;
@@ -164,11 +166,11 @@ export class Modules {
     this.turn = new Turn({ ...metered, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(metered.entropy.bytes(4).slice().buffer).getUint32(0);
     const opened = openFleet(metered, options, seed);
-    const { peers, discovery, transport, membership, witnessList, offNodes, reach } = opened;
+    const { peers, discovery, transport, membership, stored, reach } = opened;
     [this.membership, this.peers, this.transport] = [membership, peers, opened.relayTransport];
     this.routing = opened.routing;
     this.reachability = opened.reachability;
-    const ports = (this.ports = { ...metered, discovery, transport, witnessList, offNodes, reach });
+    const ports = (this.ports = { ...metered, discovery, transport, ...stored, reach });
     const view = this.#createView();
     const policy = createSpreadPolicy(createRng(seed()));
     const fleet = (): Members => this.fleetSnapshot();
@@ -472,7 +474,6 @@ export class Modules {
       peers: this.peers,
       membership: this.membership,
       imageMountOf: (terms) => this.replication?.mountPath(terms),
-      hasDiscardedChange: () => this.meters.discarded.hasWarning,
       hasDivergedCopy: () => this.replication?.hasDivergedCopy === true,
     });
   }

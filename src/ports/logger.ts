@@ -3,8 +3,6 @@
  */
 export type LogFields = Readonly<Record<string, string | number | boolean | undefined>> & {
   readonly logCode?: LogCode;
-  /** Raises this warning of the machine, which refers users to the line. */
-  readonly warning?: "discarded-change";
 };
 
 /** Identifies a line that programs look for, so that its message can be reworded. */
@@ -14,6 +12,7 @@ export type LogCode =
   | "discarded-by-conflict"
   | "discarded-by-deletion"
   | "discarded-creation"
+  | "conflict-warning"
   | "copy-resynced"
   | "overwritten-removed";
 

@@ -3,6 +3,9 @@ import { restoredSeries, seriesAfter } from "../../model/cohort/ancestry.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { DeploymentId, GroupId } from "../../model/ids.ts";
 
+/** Two full lines of ancestors. */
+const priorLineMax = 18;
+
 export interface Succession {
   readonly epoch: number;
   /** As in `CohortRecord`, or "new" to begin a series after epoch 1. */
@@ -28,10 +31,12 @@ export function successionAfter(tombstone: CohortRecord | undefined, evictedEpoc
   return evictedEpoch === 0 ? { epoch: 1 } : { epoch: evictedEpoch + 1, series: "new" };
 }
 
-/** A tombstone has no spec version, but its own version is at least as high. */
-function priorLineAfter({ ancestry, group, version }: CohortRecord): CohortRecord["priorLine"] {
+/** Keeps the forks of earlier predecessors too. A tombstone has no spec version, but its own is at least as high. */
+function priorLineAfter({ ancestry, group, version, priorLine }: CohortRecord): CohortRecord["priorLine"] {
   const line = (ancestry?.line ?? []).map((one) => ({ group: one.group, specVersion: one.specVersion }));
-  return line.length > 0 ? [...line, { group, specVersion: version }] : undefined;
+  return line.length > 0
+    ? [...(priorLine ?? []), ...line, { group, specVersion: version }].slice(-priorLineMax)
+    : priorLine;
 }
 
 export function successionOfRestore(deployment: DeploymentId, epoch: number): Succession {

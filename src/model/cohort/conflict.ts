@@ -20,3 +20,8 @@ export interface LostChange extends Conflict {
   /** Nothing is lost if the winner's updates are in this state. */
   readonly isPaused?: boolean;
 }
+
+/** Returns `NAMESPACE/NAME` from the subject of the warning `discarded-change`, such as `the store shop/web`. */
+export function objectNameOf(subject: string): string {
+  return subject.replace(/^the \w+ /, "");
+}

@@ -6,7 +6,7 @@ import type { OpenEnum } from "../open-enum.ts";
  * `throttled`: a container waits because of its CPU limit. `clock`: a machine's clock is wrong.
  * `clock-mismatch`: either a machine's clock is wrong, or that of another.
  * `diverged-copy`: a machine has a copy of a replicated volume with writes that the replica lacks.
- * `discarded-change`: the agent's log has a conflict that no deployment can show.
+ * `discarded-change`: a machine stores a conflict of the object in `subject`, which no deployment shows.
  * `packet-loss`: packets are lost on most links of a machine, or on its link to the machine in `subject`.
  * `missing-cgroup`: a machine's kernel lacks the `CgroupFeature` in `subject`.
  */

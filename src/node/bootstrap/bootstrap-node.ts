@@ -48,6 +48,7 @@ import {
   waitingNote,
 } from "./bootstrap-messages.ts";
 import { mayWaitForMachine } from "./fleet-growth.ts";
+import type { DiscardedList } from "../fleet/discarded-list.ts";
 import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { WitnessPorts } from "./witnesses.ts";
 import { requestOffers, type OfferResults, type OfferRequestPorts } from "./request-offers.ts";
@@ -60,6 +61,7 @@ export interface BootstrapPorts extends OfferRequestPorts, InitialPlacementPorts
   readonly ancestors: Ancestors;
   readonly directory: Directory;
   readonly cohortMembers: CohortMembers;
+  readonly discardedList: DiscardedList;
   readonly entropy: Entropy;
   readonly dataPlaces: DataLocations;
   readonly volumeLocations: Pick<VolumeLocations, "of" | "abandon">;

@@ -8,40 +8,51 @@ import type { UserChange } from "../../core/cohort/log/commands.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { CohortAddress } from "../../core/bootstrap/recovery/protocol.ts";
 import { causeText } from "../../model/causes/cause.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { LostChange } from "../../model/cohort/conflict.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { documentNameField } from "../../model/storage/document-cohort.ts";
 import { pause } from "../../ports/clock.ts";
 import { canonicalJson, sha256Hex } from "../../wire/encoding/digest.ts";
+import type { DiscardedChange, Report } from "../fleet/discarded-list.ts";
 import { proposeTo, type ProposingPorts } from "./propose.ts";
 
 /** The cohort may first need a recovery, which can wait for the longest lease. Later attempts are less frequent. */
 const quickAttempts = 300;
+/** A report that is taken soon, or that finds no difference, raises no warning. */
+const quietAttempts = 4;
 const retryMs = 2_000;
 const lateRetryMs = 30_000;
 
-/** Reports the changes in a log that this node has discarded after a disk rollback. Never rejects. */
-export async function reportDiscarded(ports: ProposingPorts, state: CohortState): Promise<void> {
+/** Reports the changes in a log that this node has discarded after a disk rollback. */
+export function reportDiscarded(ports: ProposingPorts, state: CohortState): void {
   const requests = changesIn(state);
   if (requests.length === 0) return;
-  const discarded = { node: ports.peers.self, requests };
-  await report(ports, state, requests.join(), { kind: "hold", epoch: 1, discarded });
+  const change = { kind: "hold", epoch: 1, discarded: { node: ports.peers.self, requests } } as const;
+  report(ports, state.spec, requests.join(), { cohort: addressOf(state), change });
 }
 
-/** Never rejects. */
-export function reportLost(ports: ProposingPorts, cohort: CohortAddress, lost: LostChange): Promise<void> {
-  return report(ports, cohort, canonicalJson(lost), { kind: "hold", epoch: 1, lost });
-}
-
-/** Reports a creation that has lost to another one, unless both have the same spec. Never rejects. */
-export async function reportLostCreation(
+export function reportLost(
   ports: ProposingPorts,
+  spec: DeploymentSpec,
   cohort: CohortAddress,
-  { spec, declaredMs, templateHash }: CohortState,
-): Promise<void> {
-  const winner = await ports.directory.cohortRecordOf(cohort.deployment).catch(() => undefined);
-  // The template's hash does not cover fields such as `replicas`. A record lacks a spec that is too large.
-  const isDifferent = canonicalJson(winner?.declaration?.spec ?? spec) !== canonicalJson(spec);
-  await reportLost(ports, cohort, { ...lostSpec(spec, declaredMs), ...(!isDifferent && { templateHash }) });
+  lost: LostChange,
+): void {
+  const change = { kind: "hold", epoch: 1, lost } as const;
+  report(ports, spec, canonicalJson(lost), { cohort: addressOf(cohort), change });
+}
+
+/** Reports a creation that has lost to another one, unless both have the same spec. */
+export function reportLostCreation(ports: ProposingPorts, state: CohortState): void {
+  const { spec, declaredMs, templateHash } = state;
+  const lost = { ...lostSpec(spec, declaredMs), templateHash };
+  const change = { kind: "hold", epoch: 1, lost } as const;
+  report(ports, spec, canonicalJson(lost), { cohort: addressOf(state), change, specDigest: digestOf(spec) });
+}
+
+/** Raises the machine's warning for a change that no leader can record. */
+export function keepDiscarded({ discardedList }: ProposingPorts, { group, index, spec }: CohortState): void {
+  discardedList.add({ id: `${group}/${index}`, ...namesOf(spec) });
 }
 
 export function lostSpec(spec: DeploymentSpec, atMs: number): LostChange {
@@ -49,21 +60,49 @@ export function lostSpec(spec: DeploymentSpec, atMs: number): LostChange {
   return { atMs, cause, helps: [{ kind: "apply", deployment: deploymentName(spec) }] };
 }
 
-/** Tries until a leader has the report, because no other copy of the changes may exist. */
-async function report(
-  ports: ProposingPorts,
-  cohort: CohortAddress,
-  subject: string,
-  change: UserChange,
-): Promise<void> {
-  const { clock, cohortMembers, directory } = ports;
+function report(ports: ProposingPorts, spec: DeploymentSpec, subject: string, request: Report): void {
   // Members that discard the same changes cause one conflict.
-  const requestId = `discarded/${sha256Hex(subject).slice(0, 32)}`;
-  for (let attempt = 0; !cohortMembers.isClosed; attempt++) {
-    const record = await directory.cohortRecordOf(cohort.deployment).catch(() => undefined);
-    if (record?.deleted === true) return;
-    const reply = await proposeTo(ports, record ?? cohort, { requestId, change }).catch(() => undefined);
-    if (reply === "taken") return;
+  const id = `discarded/${sha256Hex(`${deploymentName(spec)} ${subject}`).slice(0, 32)}`;
+  const entry = { id, ...namesOf(spec), report: request };
+  if (ports.discardedList.add(entry)) void sendReport(ports, entry);
+}
+
+/** Tries until a leader has the report, because no other copy of the changes may exist. Never rejects. */
+export async function sendReport(
+  ports: ProposingPorts,
+  { id, report: request }: DiscardedChange,
+): Promise<void> {
+  const { clock, cohortMembers, directory, discardedList } = ports;
+  if (request === undefined) return;
+  for (let attempt = 0; discardedList.open.some((one) => one.id === id); attempt++) {
+    const record = await directory.cohortRecordOf(request.cohort.deployment).catch(() => undefined);
+    if (cohortMembers.isClosed) return;
+    if (record?.deleted === true) return discardedList.show(id);
+    const proposal = { requestId: id, change: changeFor(request, record) };
+    const reply = await proposeTo(ports, record ?? request.cohort, proposal).catch(() => undefined);
+    if (reply === "taken") return discardedList.remove(id);
+    if (attempt >= quietAttempts) discardedList.show(id);
     await pause(clock, attempt < quickAttempts ? retryMs : lateRetryMs);
   }
+}
+
+/** The template's hash does not cover fields such as `replicas`. A record lacks a spec that is too large. */
+function changeFor({ change, specDigest }: Report, winner: CohortRecord | undefined): UserChange {
+  const spec = winner?.declaration?.spec;
+  if (change.kind !== "hold" || change.lost === undefined || specDigest === undefined) return change;
+  const isDifferent = spec !== undefined && digestOf(spec) !== specDigest;
+  const { templateHash: _hash, ...lost } = change.lost;
+  return isDifferent ? { ...change, lost } : change;
+}
+
+function digestOf(spec: DeploymentSpec): string {
+  return sha256Hex(canonicalJson(spec));
+}
+
+function addressOf({ deployment, group, voters }: CohortAddress): CohortAddress {
+  return { deployment, group, voters };
+}
+
+export function namesOf(spec: DeploymentSpec): Omit<DiscardedChange, "id"> {
+  return { namespace: spec.namespace, name: spec.name, ...documentNameField(spec) };
 }

@@ -34,7 +34,7 @@ export async function settleBootstrap(ports: LateBootstrapPorts, member: CohortM
             "conflict: a deployment was created twice, and the spec of this interrupted creation has been discarded",
             { logCode: "discarded-creation", ...discardedSpecFields(state.spec) },
           );
-          void reportLostCreation(ports, record, state);
+          reportLostCreation(ports, state);
         } else if (kind === "refuse")
           ports.logger.info(
             "discarding a cohort whose recovery was interrupted: another cohort of the deployment takes precedence",

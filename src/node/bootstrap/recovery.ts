@@ -25,7 +25,7 @@ import { pause } from "../../ports/clock.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { serveWitnesses } from "./witnesses.ts";
-import { reportDiscarded } from "./discarded-changes.ts";
+import { namesOf, reportDiscarded, sendReport } from "./discarded-changes.ts";
 import { recoverCohort } from "./recover-cohort.ts";
 import { fleetInputOf, localStateOf, surveyOf, type HoldingsPorts } from "./recovery-inputs.ts";
 import { repairHidden, type ForeignTombstonePorts } from "./foreign-tombstones.ts";
@@ -68,6 +68,7 @@ export class Recovery {
 
   start(): void {
     this.#feed({ kind: "start" });
+    for (const change of this.#ports.discardedList.open) void sendReport(this.#ports, change);
   }
 
   close(): void {
@@ -100,7 +101,7 @@ export class Recovery {
   }
 
   discarded(state: CohortState): void {
-    void reportDiscarded(this.#ports, state);
+    reportDiscarded(this.#ports, state);
   }
 
   outranked(leader: NodeId, cohort: CohortRef): void {
@@ -179,6 +180,8 @@ export class Recovery {
       case "event":
         if (effect.event.kind === "unlinked" && this.#ports.discovery.isIsolated)
           return logger.warn(isolatedNote);
+        if (effect.event.kind === "declared-in-vain" && effect.event.lostId !== undefined)
+          this.#ports.discardedList.add({ id: effect.event.lostId, ...namesOf(effect.event.spec) });
         return logRecovery(logger, effect.event);
       default:
         return unreachable(effect);

@@ -5,15 +5,21 @@
 import type { CohortState } from "../../core/cohort/state.ts";
 import { waitingUpdate } from "../../core/cohort/versions/held-update.ts";
 import { causeText } from "../../model/causes/cause.ts";
-import { branchOf, commonVersion, groupsBefore, isRelated } from "../../model/cohort/ancestry.ts";
+import {
+  branchOf,
+  commonVersion,
+  groupsBefore,
+  isRelated,
+  isSameOrSuccessor,
+} from "../../model/cohort/ancestry.ts";
 import type { Ancestor, CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { LostChange } from "../../model/cohort/conflict.ts";
 import { isDeployment } from "../../model/deployment/workload.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import type { GroupId } from "../../model/ids.ts";
+import { epochOf, type GroupId } from "../../model/ids.ts";
 import { formatCohortName } from "../../model/storage/store.ts";
 import type { LogFields } from "../../ports/logger.ts";
-import { lostSpec, reportLost } from "./discarded-changes.ts";
+import { keepDiscarded, lostSpec, reportLost } from "./discarded-changes.ts";
 import type { ProposingPorts } from "./propose.ts";
 import { newestOf } from "./recovery-inputs.ts";
 import { discardedSpecFields } from "./recovery-messages.ts";
@@ -29,28 +35,30 @@ export function reportUnmerged(ports: ProposingPorts, group: GroupId, winner: Co
   const deployment = deploymentName(state.spec);
   const isMerge = !winner.deleted && isRelated(member.record, groupsBefore(state.relations), winner);
 
-  if (isMerge) for (const lost of lostChanges(state)) void reportLost(ports, winner, lost);
-  else if (isDeployment(winner) && !winner.deleted && isChangedAfterFork(state, winner))
-    void reportLost(ports, winner, lostSpec(state.spec, 0));
-  else if (isChangedAfterFork(state, winner))
-    logger.warn("conflict: a deletion on other machines has discarded a change that was accepted here", {
-      warning: "discarded-change",
-      ...discardedSpecFields(state.spec),
-    });
-
+  const { spec } = state;
   const held = waitingUpdate(state);
-  if (held !== undefined && !isMerge)
+  if (isMerge) for (const lost of lostChanges(state)) reportLost(ports, spec, winner, lost);
+  else if (isChangedAfterFork(state, member.record, winner)) {
+    if (isDeployment(winner) && !winner.deleted) reportLost(ports, spec, winner, lostSpec(spec, 0));
+    else keepDiscarded(ports, state);
+  } else if (held !== undefined) {
     warn(
       "an update that was waiting for its dependencies on this side of a partition may have been discarded",
       discardedSpecFields(held.spec),
     );
-  if (hasUnsharedWrites(state, winner))
-    warn("the writes that a store accepted on this side of a partition or a recovery have been discarded", {
-      ...(isMerge && { warning: "discarded-change" }),
-      deployment,
-      cause: `${formatCohortName(winner)} continues without them`,
-      next: "write the values again if you still need them",
-    });
+    // The deletion cannot have known an update that was accepted by a lineage of which it has no record.
+    const { epoch = 0 } = state.history.findLast(({ kind }) => kind === "held") ?? {};
+    const isKnown = predecessorsOf(winner).some((one) => one.group === group);
+    if (!isKnown && state.relations !== undefined && epoch >= epochOf(group)) keepDiscarded(ports, state);
+  }
+
+  if (!hasUnsharedWrites(state, winner, isMerge)) return;
+  warn("the writes that a store accepted on this side of a partition or a recovery have been discarded", {
+    deployment,
+    cause: `${formatCohortName(winner)} continues without them`,
+    next: "write the values again if you still need them",
+  });
+  keepDiscarded(ports, state);
 }
 
 /** Returns the open conflicts, the held update, and the last pause or resume. The winner skips those that it has. */
@@ -73,25 +81,39 @@ function lostChanges(state: CohortState): readonly LostChange[] {
 }
 
 /**
- * Returns true if the deletion that `winner` is, or follows, certainly did not know this spec. A member that has only
- * missed the deletion of its own cohort has lost nothing.
+ * Returns true if the deletion that `winner` is, or follows, did not know this spec. A member that has only missed
+ * the deletion of its own cohort has lost nothing. If the winner no longer remembers this lineage, every change since
+ * the lineage's recovery counts.
  */
-function isChangedAfterFork(
-  state: CohortState,
-  { group, series = [], priorLine = [], ancestry }: CohortRecord,
-): boolean {
-  const predecessor = series.slice(-1).map((first) => ({ group: first, specVersion: Infinity }));
-  const line = [...predecessor, ...priorLine, ...(ancestry?.line ?? [])];
-  const common = commonVersion(branchOf(state), { group, specVersion: Infinity, line });
-  return common > 0 && state.specVersion > common;
+function isChangedAfterFork(state: CohortState, own: CohortRecord, winner: CohortRecord): boolean {
+  const theirs = { group: winner.group, specVersion: Infinity, line: predecessorsOf(winner) };
+  const common = commonVersion(branchOf(state), theirs);
+  if (common > 0) return state.specVersion > common;
+  if (winner.deleted && winner.series !== undefined && !isSameOrSuccessor(winner, own)) return true;
+  return state.specVersion > (state.relations?.line.at(-1)?.specVersion ?? Infinity);
+}
+
+/** Returns the earlier cohorts of the name. A later item overrides an earlier one of the same group. */
+function predecessorsOf({ series = [], priorLine = [], ancestry }: CohortRecord): readonly Ancestor[] {
+  return [
+    ...series.map((group) => ({ group, specVersion: Infinity })),
+    ...priorLine,
+    ...(ancestry?.line ?? []),
+  ];
 }
 
 /** Compares the lineages by the store's version instead of the spec's. Old stored records lack that version. */
-function hasUnsharedWrites({ group, store, relations }: CohortState, winner: CohortRecord): boolean {
+function hasUnsharedWrites(
+  { group, store, relations }: CohortState,
+  winner: CohortRecord,
+  isMerge: boolean,
+): boolean {
   if (store === undefined) return false;
   const byStore = (line: readonly Ancestor[] = []): readonly Ancestor[] =>
     line.map((one) => ({ group: one.group, specVersion: one.storeVersion ?? Infinity }));
   const own = { group, specVersion: store.version, line: byStore(relations?.line) };
-  const theirs = { group: winner.group, specVersion: Infinity, line: byStore(winner.ancestry?.line) };
-  return store.version > commonVersion(own, theirs);
+  const theirs = { group: winner.group, specVersion: Infinity, line: byStore(predecessorsOf(winner)) };
+  const common = commonVersion(own, theirs);
+  // Without a common lineage, a member may merely have missed a deletion.
+  return store.version > common && (common > 0 || isMerge);
 }

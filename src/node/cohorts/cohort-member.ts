@@ -31,10 +31,8 @@ import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { InstanceReport } from "../../model/cohort/promise.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Logger } from "../../ports/logger.ts";
 import { calendar } from "../../model/jobs/calendar.ts";
-import { logConflict } from "./history/conflict-log.ts";
+import { logConflict, type ConflictLogPorts } from "./history/conflict-log.ts";
 import { logConsensus } from "./raft/event-logging.ts";
 import { EventHub } from "./history/event-hub.ts";
 import {
@@ -73,12 +71,10 @@ export type SearchEffect = Extract<CohortEffect, { readonly kind: "search" | "en
  */
 export type ResetReason = "forgot" | "sole-voter" | "overruled";
 
-export interface CohortMemberPorts {
+export interface CohortMemberPorts extends ConflictLogPorts {
   readonly search?: (member: CohortMember, effect: SearchEffect) => void;
   readonly reserveStop?: (record: CohortRecord, promise: string) => void;
   readonly turn: Turn;
-  readonly clock: Clock;
-  readonly logger: Logger;
   readonly peers: SoleVoterCheckPorts["peers"];
   /** With `isUrgent`, heartbeats do not wait for the next batch. */
   readonly send: (group: GroupId, messages: readonly Message[], isUrgent: boolean) => void;

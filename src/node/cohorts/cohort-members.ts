@@ -230,6 +230,7 @@ export class CohortMembers {
     const member = this.#members.get(id);
     if (member === undefined) return;
     if (reason === "overruled" && state !== undefined) this.#handlers?.overruled(state);
+    if (reason !== "forgot" && state !== undefined) this.#handlers?.discarded(state);
     member.close();
     this.#members.delete(id);
     const value = encode({ charter: record });
@@ -237,7 +238,6 @@ export class CohortMembers {
     this.#join(record, writes, joiningState(), false)?.created.catch((error: unknown) =>
       this.#ports.logger.debug("failed to reset the local group member", { group: id, error: String(error) }),
     );
-    if (reason !== "forgot" && state !== undefined) this.#handlers?.discarded(state);
     if (reason === "sole-voter") this.#handlers?.forgotten(record);
   }
 

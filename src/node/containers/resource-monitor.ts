@@ -49,7 +49,7 @@ export interface ResourceMonitorPorts extends PersistedRecordPorts, ResourceRead
   /** Returns where the replica's replicated volumes are mounted. */
   readonly imageMountOf: (terms: PromiseTerms) => string | undefined;
   readonly hasDivergedCopy: () => boolean;
-  readonly hasDiscardedChange: () => boolean;
+  readonly discardedList: { readonly warning: ResourceWarning | undefined };
 }
 
 /** The parts of the data directory that grow. Each may be a filesystem of its own. */
@@ -125,9 +125,9 @@ export class ResourceMonitor {
         ...(this.#ports.hasDivergedCopy()
           ? [{ warning: { kind: "diverged-copy" }, level: levels.high }]
           : []),
-        ...(this.#ports.hasDiscardedChange()
-          ? [{ warning: { kind: "discarded-change" }, level: levels.high }]
-          : []),
+        ...[this.#ports.discardedList.warning ?? []]
+          .flat()
+          .map((warning) => ({ warning, level: levels.high })),
       ]),
     );
     const counts = this.#countsByPromise;

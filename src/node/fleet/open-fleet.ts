@@ -5,6 +5,7 @@ import type { AgentOptions } from "../options.ts";
 import { NatTransport } from "../peers/nat-transport.ts";
 import { RelayTransport } from "../peers/relay-transport.ts";
 import { openDiscovery } from "./discovery/open-discovery.ts";
+import { DiscardedList } from "./discarded-list.ts";
 import { OffNodes } from "./lost-nodes/off-nodes.ts";
 import { currentReach, type Reach } from "./lost-nodes/reach.ts";
 import { gossipedMeta } from "./membership/fleet-state.ts";
@@ -19,8 +20,11 @@ export interface OpenedFleet extends ReturnType<typeof openDiscovery> {
   readonly relayTransport: RelayTransport;
   readonly membership: Membership;
   readonly reachability: Reachability;
-  readonly witnessList: WitnessList;
-  readonly offNodes: OffNodes;
+  readonly stored: {
+    readonly witnessList: WitnessList;
+    readonly offNodes: OffNodes;
+    readonly discardedList: DiscardedList;
+  };
   readonly reach: () => Reach;
 }
 
@@ -63,5 +67,6 @@ export function openFleet(given: AgentPorts, options: AgentOptions, seed: () => 
   const witnessList = new WitnessList({ ...ports, ...opened, membership });
   const offNodes = new OffNodes({ ...ports, ...opened, membership });
   const reach = currentReach({ ...opened, witnessList, offNodes });
-  return { ...opened, transport, relayTransport, membership, reachability, witnessList, offNodes, reach };
+  const stored = { witnessList, offNodes, discardedList: new DiscardedList({ ...ports, ...opened }) };
+  return { ...opened, transport, relayTransport, membership, reachability, stored, reach };
 }

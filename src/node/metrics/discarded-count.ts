@@ -1,5 +1,4 @@
 import { single, type MetricFamily } from "../../model/usage/metric.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { LogCode, Logger } from "../../ports/logger.ts";
 
 const codes: ReadonlySet<LogCode | undefined> = new Set([
@@ -8,25 +7,9 @@ const codes: ReadonlySet<LogCode | undefined> = new Set([
   "discarded-creation",
 ]);
 
-const warningMs = 24 * 3_600_000;
-
-/**
- * Counts the warnings about discarded changes. A document or a deleted deployment has no events, so only the
- * agent's log reports its conflicts.
- */
+/** Counts the log lines about discarded changes. */
 export class DiscardedCount {
-  readonly #clock: Pick<Clock, "now">;
   #total = 0;
-  #warnedAt = -Infinity;
-
-  constructor(clock: Pick<Clock, "now">) {
-    this.#clock = clock;
-  }
-
-  /** Whether the machine has the warning `discarded-change`. */
-  get hasWarning(): boolean {
-    return this.#clock.now() - this.#warnedAt < warningMs;
-  }
 
   /** Returns a logger that counts these warnings, and passes all lines on. */
   observe(logger: Logger): Logger {
@@ -34,7 +17,6 @@ export class DiscardedCount {
       error: (...line) => logger.error(...line),
       warn: (...line) => {
         if (codes.has(line[1]?.logCode)) this.#total += 1;
-        if (line[1]?.warning === "discarded-change") this.#warnedAt = this.#clock.now();
         logger.warn(...line);
       },
       info: (...line) => logger.info(...line),

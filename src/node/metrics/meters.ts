@@ -25,7 +25,7 @@ export class Meters {
   readonly discarded: DiscardedCount;
 
   constructor(ports: MetersPorts) {
-    this.discarded = new DiscardedCount(ports.clock);
+    this.discarded = new DiscardedCount();
     const logger = this.discarded.observe(ports.logger);
     this.ports = { store: new MeteredStore(ports), images: new MeteredImages(ports.images), logger };
     this.programs = new ProgramGauges(ports.clock);

@@ -41,7 +41,11 @@ export function warningMetric(warnings: readonly ResourceWarning[]): MetricFamil
     type: "gauge",
     name: "muster_machine_warning",
     help: "1 for each nearly full disk and each saturated resource of the machine, a wrong clock, a diverged copy, and packet loss.",
-    samples: warnings.map(({ kind, subject = "" }) => ({ labels: { kind, subject }, value: 1 })),
+    samples: warnings.map(({ kind, subject = "" }) => ({
+      // Users of all namespaces can read this metric.
+      labels: { kind, subject: kind === "discarded-change" ? "" : subject },
+      value: 1,
+    })),
   };
 }
 

@@ -87,6 +87,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly reachability: Pick<Reachability, "lacksRelay">;
   readonly witnessList: WitnessList;
   readonly offNodes: OffNodes;
+  readonly discardedList: { readonly dismiss: FleetApi["dismissConflict"] };
   readonly reach: () => Reach;
   readonly recovery: Pick<Recovery, "awaitFirstAttempts">;
   readonly discovery: Discovery;
@@ -162,6 +163,8 @@ export class FleetRequests implements FleetApi {
     if (confirmed.ok) await this.#ports.recovery.awaitFirstAttempts();
     return confirmed;
   };
+
+  readonly dismissConflict: FleetApi["dismissConflict"] = (name) => this.#ports.discardedList.dismiss(name);
 
   readonly reach: FleetApi["reach"] = () => probeReach(this.#ports);
 

@@ -3,6 +3,7 @@ import { ProblemError, valueOf } from "../../model/problems/problem.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
   availabilityBody,
+  conflictQuery,
   downSchema,
   forgetQuery,
   inviteQuery,
@@ -127,6 +128,19 @@ export const fleetEndpoints = [
     takes: noInput,
     response: json("nodesOff"),
     handle: async ({ api, isGivenUp }) => valueOf(await api.fleet.confirmOff({ isGivenUp })),
+  }),
+  endpoint({
+    method: "DELETE",
+    path: "/v1/nodes/conflicts",
+    needs: "operate",
+    summary: "End the machines' warnings about a conflict of a document, a store or a deployment",
+    takes: query(conflictQuery),
+    response: json("empty"),
+    async handle({ api, given: { name } }) {
+      if (await api.fleet.dismissConflict(name)) return {};
+      const message = `no reachable machine has a warning about a conflict of ${name}`;
+      throw new ProblemError({ code: "not-found", message, next: "copy NAMESPACE/NAME from the warning" });
+    },
   }),
   endpoint({
     method: "POST",

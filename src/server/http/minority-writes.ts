@@ -40,6 +40,7 @@ export const minorityRules: Readonly<Record<string, Rule>> = {
 
   // Recovery, and the fleet's membership. A revocation must never wait.
   "POST /v1/nodes/off": "allowed",
+  "DELETE /v1/nodes/conflicts": "allowed",
   "POST /v1/deployments/:namespace/:name/recovery": "allowed",
   "POST /v1/stores/:namespace/:name/recovery": "allowed",
   "DELETE /v1/deployments/:namespace/:name/data": "allowed",

@@ -4,6 +4,7 @@
  * automatically.
  */
 import { redactCauses } from "../../model/causes/redact.ts";
+import { objectNameOf } from "../../model/cohort/conflict.ts";
 import { hasNamespace, hasRoleIn, hasRole, type Caller } from "../../model/permissions/caller.ts";
 import { withheld, withheldHashes, withheldSpec } from "../../model/permissions/redaction.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
@@ -27,7 +28,7 @@ interface Reader {
  */
 export function redacted<T>(caller: Caller, value: T, namespace?: string): T {
   if (hasRole(caller, "operator")) return value;
-  // The shape stays the same: only strings are replaced.
+  // The shape stays the same: only strings are replaced, and optional fields removed.
   return redactedValue(readerOf(caller, namespace), value) as T;
 }
 
@@ -39,6 +40,10 @@ function redactedValue(outer: Reader, value: unknown): unknown {
   if (typeof value === "string") return redactedText(outer, value);
   if (Array.isArray(value)) return value.map((item: unknown) => redactedValue(outer, item));
   if (!isMap(value)) return value;
+  if (value["kind"] === "discarded-change" && typeof value["subject"] === "string") {
+    const [owner = ""] = objectNameOf(value["subject"]).split("/", 1);
+    return hasNamespace(outer.caller, owner) ? value : { kind: value["kind"] };
+  }
   const namespace = namespaceOf(value);
   const reader = namespace === undefined ? outer : readerOf(outer.caller, namespace);
   if (isSpec(value)) return redactedSpec(reader, value);

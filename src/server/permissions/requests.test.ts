@@ -105,6 +105,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "GET /v1/nodes/page": { query: `namespace=${namespace}` },
     "PUT /v1/nodes": { body: { node: "absent", availability: "open" } },
     "DELETE /v1/nodes": { query: "node=absent" },
+    "DELETE /v1/nodes/conflicts": { query: "name=default/absent" },
     "POST /v1/nodes/labels": { body: { node: "absent" } },
     "POST /v1/invites": { body: { ttlMs: 60_000 } },
     "DELETE /v1/invites": { query: "invite=00000000" },

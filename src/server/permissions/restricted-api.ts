@@ -200,6 +200,7 @@ function fleetFor(api: FleetApi, caller: Caller): FleetApi {
     availabilities: { set: refuse },
     labelsAndTaints: { change: refuse },
     confirmOff: refuse,
+    dismissConflict: refuse,
     forget: refuse,
     down: refuse,
     leave: refuse,

@@ -116,6 +116,7 @@ export const listQuery = closedObject({
 /** A node name or a prefix of a node id. */
 export const nodeQuery = closedObject({ node: nodeText });
 export const forgetQuery = closedObject({ node: nodeText, force: v.optional(queryFlag, "false") });
+export const conflictQuery = closedObject({ name: v.string("expected NAMESPACE/NAME") });
 const optionalReplica = v.exactOptional(integerInRange(0, 2 * replicasMax));
 export const verifyCopiesBody = closedObject({ replica: optionalReplica });
 export const keepCopyBody = closedObject({

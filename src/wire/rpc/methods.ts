@@ -527,6 +527,12 @@ export const methods = {
     request: confirmationSchema,
     response: v.object({ newer: v.exactOptional(confirmationSchema) }),
   },
+  /** Ends the receiver's warning about the discarded changes of `NAMESPACE/NAME`. */
+  dismissConflict: {
+    name: "fleet.dismiss-conflict",
+    request: v.object({ name: v.string() }),
+    response: v.object({ isFound: v.boolean() }),
+  },
   agreeOnKeys: {
     name: "fleet.agree-on-keys",
     request: agreeOnKeysRequestSchema,

@@ -3,6 +3,8 @@ import { expect, test } from "bun:test";
 import * as fc from "fast-check";
 import { rounds } from "../../../../test/rounds.ts";
 import { specOf } from "../../../core/cohort/testing/harness.ts";
+import { causeText } from "../../../model/causes/cause.ts";
+import { formatSpecChange } from "../../../core/cohort/lineages/conflicts.ts";
 import { manifestOf } from "./screens/manifest.ts";
 import { undoOf } from "./undo.ts";
 import type { DeploymentView, ReplicaView } from "../../../model/views.ts";
@@ -363,6 +365,13 @@ test("each problem that the replicas report is shown once, with its hint", () =>
   expect(harness.text).toContain(
     "! problem: mail is refused\n→ renew the key\n! problem: the queue is full\n→ press l for its logs\n› 0",
   );
+});
+
+test("a conflict is shown as a problem of its deployment, with the command that repeats the change", () => {
+  const cause = causeText("change-discarded", { change: formatSpecChange(specOf(4)) });
+  const conflicts = [{ atMs: 1, cause, helps: [{ kind: "apply", deployment: "default/web" }] }] as const;
+  const harness = new Harness([...three, deployment("web", ["n1"], {}, { conflicts })]);
+  expect(harness.text).toMatch(/! problem: conflict: [^]*4 replicas[^]*→ .*muster apply/);
 });
 
 test("a replica that ended without an exit code is shown as failed", () => {

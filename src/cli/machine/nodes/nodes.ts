@@ -24,10 +24,20 @@ export function registerNodes(program: Program, context: CliContext): void {
     .addOption(
       new Option("--status <status>", "list only the nodes with this status").choices(memberStatuses),
     )
+    .option("--dismiss-conflict <name>", "end the warnings about a conflict of NAMESPACE/NAME")
     .addOption(limitOption())
     .addOption(afterOption())
-    .action(async ({ status, ...options }, command) => {
+    .action(async ({ status, dismissConflict: name, ...options }, command) => {
       const flags = command.optsWithGlobals();
+      if (name !== undefined) {
+        const done = await connect(flags, context).dismissConflict(name);
+        return show(
+          context,
+          flags,
+          done,
+          () => `conflict of ${name} dismissed; its warning ends within 10 s\n`,
+        );
+      }
       const { nodes, ...page } = await connect(flags, context).listNodes({
         ...pageFrom(options),
         ...(status && { status }),

@@ -167,7 +167,7 @@ export class LeftoverScanner {
     // R5: a user can delete a document whose members are all unreachable. Their log then lacks the deletion.
     if (living?.deleted === true && living.group === record.group && state?.status === "active") {
       if (state.record.version >= living.version)
-        this.#context.emitEvent({ kind: "declared-in-vain", spec: state.spec });
+        this.#context.emitEvent({ kind: "declared-in-vain", spec: state.spec, lostId: record.group });
       const requestId = `deleted/${record.group.slice(-12)}/${living.version}`;
       const reminder = { kind: "remind", record: living, requestId } as const;
       if (member.isCurrentLeader) return this.#requesterFor(record.group)(reminder, () => this.#next());

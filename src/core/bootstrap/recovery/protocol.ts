@@ -279,7 +279,8 @@ export type RecoveryEvent =
   /**
    * A spec was discarded, because it was applied in this lineage after the deployment was deleted in another.
    */
-  | { readonly kind: "declared-in-vain"; readonly spec: DeploymentSpec }
+  /** `lostId` identifies a change that the deletion of its own cohort did not know. */
+  | { readonly kind: "declared-in-vain"; readonly spec: DeploymentSpec; readonly lostId?: string }
   | {
       readonly kind: "failed";
       readonly at: "founding" | "yielding" | "confirming" | "leftovers";

@@ -1,11 +1,19 @@
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import { isDeployment } from "../../../model/deployment/workload.ts";
 import { findCause } from "../../../model/causes/parse.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
+import type { DiscardedList } from "../../fleet/discarded-list.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { isDocument } from "../../../model/storage/document.ts";
 import { formatCohortName } from "../../../model/storage/store.ts";
+
+export interface ConflictLogPorts {
+  readonly logger: Logger;
+  readonly clock: Clock;
+  readonly discardedList?: Pick<DiscardedList, "add">;
+}
 
 /** An older event comes from a log that is replayed, and raises no warning again. */
 const replayedAfterMs = 300_000;
@@ -16,17 +24,16 @@ const replayedAfterMs = 300_000;
  * history can itself be lost.
  */
 export function logConflict(
-  { logger, clock }: { readonly logger: Logger; readonly clock: Pick<Clock, "wallMs"> },
+  { logger, clock, discardedList }: ConflictLogPorts,
   { kind, deployment, cause, atMs }: HistoryEvent,
   record: CohortRecord,
 ): void {
   if (kind !== "conflict") return;
-  // Muster's own documents, such as a release history, conflict together with the deployments that they describe.
-  const isOwnDocument = record.documentName?.startsWith("muster-") === true;
-  const isNew = clock.wallMs() - atMs < replayedAfterMs;
+  const { namespace, name, documentName } = record;
+  if (!isDeployment(record) && clock.wallMs() - atMs < replayedAfterMs)
+    discardedList?.add({ id: `${deployment}/${atMs}`, namespace, name, ...omitUndefined({ documentName }) });
   logger.warn("conflict: a change that was accepted while this cohort was unreachable has been discarded", {
     logCode: "discarded-by-conflict",
-    ...(isNew && !isDeployment(record) && !isOwnDocument && { warning: "discarded-change" }),
     deployment,
     cause:
       isDocument(record) && findCause(cause, "changes-discarded") === undefined
