@@ -40,9 +40,10 @@ export interface ImagesApi {
   loaded(): Promise<readonly LoadedImage[]>;
   inspect(reference: string): Promise<ImageDetails>;
   /**
-   * Queries the registry if this node does not have the image.
+   * Queries the registry if this node does not have the image. With `namespaces`, ignores the private images of
+   * other namespaces.
    */
-  summary(reference: string): Promise<ImageSummary>;
+  summary(reference: string, namespaces?: readonly string[]): Promise<ImageSummary>;
   /**
    * Pulls an image and streams the progress. The last event is `done`. Closing the generator early cancels
    * the pull.

@@ -84,8 +84,9 @@ export interface ImageStore {
   digestOf(tag: string, signal: AbortSignal, access?: PullAccess): Promise<string>;
   /**
    * Reads the local image, or else the registry. Downloads no layers. Rejects with ImageError.
+   * With `namespaces`, a local image that is private to other namespaces counts as absent.
    */
-  summaryOf(reference: string, signal: AbortSignal): Promise<ImageSummary>;
+  summaryOf(reference: string, signal: AbortSignal, namespaces?: readonly string[]): Promise<ImageSummary>;
   list(): Promise<readonly StoredImage[]>;
   /** Returns the details of a local image. Rejects with ImageError `not-here` if it is missing. */
   inspect(reference: string): Promise<ImageDetails>;

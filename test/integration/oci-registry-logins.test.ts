@@ -164,6 +164,10 @@ test.skipIf(isSkipped)(
         await expect(store.ensure(reference, options)).rejects.toMatchObject(denied);
       expect(await store.digestOf(reference, signal, as("shop", "pass:word").access)).toBe(own.digest);
       await expect(store.digestOf(reference, signal)).rejects.toMatchObject(denied);
+      await expect(store.summaryOf(reference, signal, ["blog"])).rejects.toMatchObject(denied);
+      expect(await store.summaryOf(reference, signal, ["sh*"])).toEqual(
+        await store.summaryOf(reference, signal),
+      );
       await expect(reopen().ensure(reference, { ...as("blog"), pull: "never" })).rejects.toMatchObject({
         info: { code: "not-here" },
       });

@@ -1,4 +1,5 @@
 /** A deployment's own registry logins, and the rule that keeps an image that they pulled in their namespace. */
+import { anySelects } from "../permissions/namespace-pattern.ts";
 
 /** `HOST[:PORT][/PATH]`. A label of the host may contain `*`. */
 export const registryPattern = /^(?=.{1,512}$)(?:[a-z0-9*.-]+|\[[0-9a-f:.]+\])(?::\d{1,5})?(?:\/[\w.-]+)*$/;
@@ -19,6 +20,14 @@ export function mayUseImage(
   namespace = "",
 ): boolean {
   return namespaces?.includes(namespace) ?? true;
+}
+
+/** Returns whether a caller with these namespace patterns may see the image. Undefined stands for all namespaces. */
+export function isVisibleTo(
+  image: Parameters<typeof mayUseImage>[0],
+  namespaces: readonly string[] | undefined,
+): boolean {
+  return image.namespaces?.some((one) => anySelects(namespaces, one)) ?? true;
 }
 
 /** Returns the logins that match a repository, the most specific one first. */

@@ -113,7 +113,7 @@ export class NodeImages implements ImagesApi {
     return withImageProblems(() => this.#images.inspect(reference));
   }
 
-  async summary(reference: string): Promise<ImageSummary> {
+  async summary(reference: string, namespaces?: readonly string[]): Promise<ImageSummary> {
     const abort = new AbortController();
     const cancel = this.#clock.at(this.#clock.now() + summaryTimeoutMs, () => abort.abort());
     try {
@@ -121,8 +121,8 @@ export class NodeImages implements ImagesApi {
         async () =>
           (await this.#loaded?.resolver.summary(reference)) ??
           this.#images
-            .summaryOf(reference, abort.signal)
-            .catch((error: unknown) => this.#summaryFromPeers(reference, error)),
+            .summaryOf(reference, abort.signal, namespaces)
+            .catch((error: unknown) => this.#summaryFromPeers(reference, namespaces, error)),
       );
     } catch (error) {
       if (!abort.signal.aborted) throw error;
@@ -133,10 +133,14 @@ export class NodeImages implements ImagesApi {
     }
   }
 
-  /** Keeps the registry's `not-found` only if no other node has the image either. */
-  async #summaryFromPeers(reference: string, error: unknown): Promise<ImageSummary> {
+  /** Keeps the registry's `not-found` only if no other node finds the image either. */
+  async #summaryFromPeers(
+    reference: string,
+    namespaces: readonly string[] | undefined,
+    error: unknown,
+  ): Promise<ImageSummary> {
     if (!(error instanceof ImageError) || error.info.code !== "not-found") throw error;
-    const found = (await this.#peerImages?.describe(reference)) ?? "none";
+    const found = (await this.#peerImages?.describe(reference, namespaces)) ?? "none";
     if (typeof found !== "string") return found;
     const message = `${error.message}, unless it is on a machine that could not be asked`;
     throw found === "none" ? error : new ProblemError({ code: "unreachable", message }, { cause: error });

@@ -5,7 +5,7 @@
 import type { Members } from "../../core/cohort/messages.ts";
 import type { NodePolicy } from "../../model/fleet/node-policy.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { imageSummaryOf, type Image, type ImageSummary } from "../../model/images/image.ts";
+import type { Image, ImageSummary } from "../../model/images/image.ts";
 import { mayUseImage, type PullAccess } from "../../model/images/pull-access.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import {
@@ -71,24 +71,44 @@ export class PeerImages {
       // This node's own login may have pulled the image, so a refused namespace must not get it through the copy.
       return { isPrivate: image.namespaces !== undefined || refused.length > 0 };
     });
-    ports.discovery.serve(methods.describeImage, ({ summary }) => summary !== undefined);
-    ports.peers.handle(methods.describeImage, async (_from, { reference }) =>
-      (await ports.images.find(reference)) === undefined
-        ? {}
-        : { summary: imageSummaryOf(await ports.images.inspect(reference)) },
+    ports.discovery.serve(
+      methods.describeImage,
+      ({ summary, isUnknown }) => (summary ?? isUnknown) !== undefined,
     );
+    // This node may have a login, a mirror or a local registry that the caller lacks.
+    ports.peers.handle(methods.describeImage, async (_from, { reference, namespaces }) => {
+      const abort = new AbortController();
+      const cancel = ports.clock.at(ports.clock.now() + findTimeoutMs, () => abort.abort());
+      try {
+        return { summary: await ports.images.summaryOf(reference, abort.signal, namespaces) };
+      } catch (error) {
+        return error instanceof ImageError && error.info.code === "not-found" ? {} : { isUnknown: true };
+      } finally {
+        cancel();
+      }
+    });
   }
 
-  /** Describes an image that another node has. Resolves to `none` only if all live nodes have responded. */
-  async describe(reference: string): Promise<ImageSummary | "none" | "unknown"> {
+  /** Describes an image that another node has or can pull. Resolves to `none` only if all live nodes are certain. */
+  async describe(
+    reference: string,
+    namespaces?: readonly string[],
+  ): Promise<ImageSummary | "none" | "unknown"> {
     const { discovery, fleet } = this.#ports;
     if (discovery.behind(7).length > 0) return "unknown";
     const found = await discovery
-      .query(methods.describeImage, { reference }, { limit: 1, timeoutMs: findTimeoutMs })
+      .query(
+        methods.describeImage,
+        { reference, ...(namespaces && { namespaces }) },
+        { limit: findBatch, timeoutMs: findTimeoutMs },
+      )
       .catch(() => undefined);
     const isDead = (name: string): boolean => fleet().dead.some((node) => node.name === name);
-    const isComplete = found?.coverage === 1 && found.unreachable.every(isDead);
-    return found?.rows[0]?.response.summary ?? (isComplete ? "none" : "unknown");
+    const isComplete = found?.coverage === 1 && found.rows.length === 0 && found.unreachable.every(isDead);
+    return (
+      found?.rows.find(({ response }) => response.summary)?.response.summary ??
+      (isComplete ? "none" : "unknown")
+    );
   }
 
   /**

@@ -280,8 +280,7 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
         ...advise`${{ kind: "list-images" }} lists the images that you may see`,
       });
     },
-    // No filter is needed, because a registry login of a deployment is never used, and ports and paths are no secret.
-    summary: (reference) => api.summary(reference),
+    summary: (reference) => api.summary(reference, caller.namespaces),
     pull: refuse,
     remove: refuse,
     prune: refuse,

@@ -11,11 +11,12 @@ export const imageCopyMethods = {
     request: v.object({ name: textSchema, digest: pinSchema.entries.digest, namespace: nameSchema }),
     response: v.object({ isPrivate: v.exactOptional(v.boolean()) }),
   },
-  /** The response is empty if the node lacks the image, whatever its origin. */
+  /** The response is empty if neither the node nor its registry has an image that the namespaces may run. */
   describeImage: {
     name: "image.describe",
-    request: v.object({ reference: textSchema }),
+    request: v.object({ reference: textSchema, namespaces: v.exactOptional(v.array(textSchema)) }),
     response: v.object({
+      isUnknown: v.exactOptional(v.boolean()),
       summary: v.exactOptional(
         v.object({ exposedPorts: v.array(textSchema), volumes: v.exactOptional(v.array(textSchema)) }),
       ),

@@ -53,6 +53,7 @@ import { fromHolders, withPeers } from "./peer-source.ts";
 import { ServedBlobs } from "./served-blobs.ts";
 import { SharedTask } from "./shared-task.ts";
 import {
+  isVisibleTo,
   loginsFor,
   mayUseImage,
   type PullAccess,
@@ -291,8 +292,14 @@ export class OciImageStore implements ImageStore, ImageExchange {
     );
   }
 
-  async summaryOf(reference: string, signal: AbortSignal): Promise<ImageSummary> {
-    if ((await this.find(reference)) !== undefined) return imageSummaryOf(await this.inspect(reference));
+  async summaryOf(
+    reference: string,
+    signal: AbortSignal,
+    namespaces?: readonly string[],
+  ): Promise<ImageSummary> {
+    const local = await this.find(reference);
+    if (local !== undefined && isVisibleTo(local, namespaces))
+      return imageSummaryOf(await this.inspect(reference));
     const parsed = parseReference(reference);
     return this.#registries.during(async (source) => {
       const digest = parsed.isDigest ? parsed.version : await source.digestOf(parsed, signal);
