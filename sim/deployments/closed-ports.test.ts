@@ -60,7 +60,8 @@ const host = { programs: { "muster/entrance": [{ host: "example.org", port: 80 }
 test.each([
   ["the same port", [tcp(80)], [80], [tcp(80)], [8080], {}, 80],
   ["the only replica's port", [tcp(80)], [80], [tcp(80)], [], { replicas: 1 }, 80],
-  ["one of two ports", [tcp(80), tcp(90)], [80, 90], [tcp(80), tcp(90)], [80], {}, 90],
+  ["a published port", [tcp(80), published(90)], [80, 90], [tcp(80), published(90)], [80], {}, 90],
+  ["any of two ports", [tcp(80), tcp(90)], [80, 90], [tcp(80), tcp(90)], [], {}, "80 or 90"],
   ["a port with a new number", [tcp(80)], [80], [tcp(81)], [80], {}, 81],
   ["a published port's new target", [published(80)], [80], [tcp(80), published(81)], [80], {}, 81],
   ["a port that only a host names", [], [80], [], [], host, 80],
@@ -95,6 +96,8 @@ test.each([
   ["its other port was never open", [tcp(80), tcp(90)], [80], [tcp(80), tcp(90)], [80]],
   ["it adds a port that stays closed", [tcp(80)], [80], [tcp(80), tcp(90)], [80]],
   ["it drops a port", [tcp(80), tcp(90)], [80, 90], [tcp(80)], [80]],
+  ["it swaps a port for a closed one", [tcp(80), tcp(90)], [80, 90], [tcp(80), tcp(91)], [80]],
+  ["it closes one of two unpublished ports", [tcp(80), tcp(90)], [80, 90], [tcp(80), tcp(90)], [90]],
   ["it opens the port's new number", [published(80)], [80], [published(81)], [81]],
 ])("an update completes if %s", async (_, ports, open, nextPorts, nextOpen) => {
   await boot();
@@ -103,6 +106,26 @@ test.each([
   await world.run(45_000);
   const { rollout, running } = await inspect();
   expect([rollout?.version, rollout?.status, running]).toEqual([2, "done", 2]);
+});
+
+test("a published port that only one replica has opened is not required", async () => {
+  await boot();
+  const ports = [tcp(80), published(90)];
+  await release(ports, [80, 90], { replicas: 1 });
+  await release(ports, [80], { replicas: 3, template: (await inspect()).spec.template });
+  await release(ports, [80], { replicas: 3 });
+  await world.run(30_000);
+  expect((await inspect()).rollout).toMatchObject({ version: 3, status: "done" });
+});
+
+test("versions that never ran do not hide the ports of the last working version", async () => {
+  await boot();
+  await release([tcp(80)], [80]);
+  await release([tcp(80)], [80], { replicas: 0 });
+  await release([tcp(80)], [80], { replicas: 0 });
+  await release([tcp(80)], []);
+  await world.run(80_000);
+  expect((await inspect()).rollout?.failure?.cause).toEndWith("nothing is listening on port 80");
 });
 
 test("a failover of the working version does not wait for the port", async () => {

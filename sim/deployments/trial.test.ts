@@ -1,6 +1,6 @@
 /** The leader's verdict on a new version, across changes of the leader. */
 import { afterEach, expect, test } from "bun:test";
-import { versionWorks } from "../../src/client/waiting/working.ts";
+import { runsCurrentVersion, versionWorks } from "../../src/client/waiting/working.ts";
 import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { trialMsDefault } from "../../src/model/deployment/trial.ts";
@@ -21,6 +21,13 @@ async function start(image: "web" | "job"): Promise<void> {
     agent().deployments.declare({ ...key, replicas: 3, template }, { requestId: "1", createOnly: false }),
   );
   expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
+}
+
+async function update(image: "web" | "job", replicas = 3): Promise<void> {
+  const requestId = `at ${world.clock.now()}`;
+  const template = singleContainer({ image, command: ["3", requestId] }, { stopTimeoutMs: 1_000 });
+  const spec = { ...key, replicas, template, update: { strategy: "recreate" } } as const;
+  await resultOf(agent().deployments.declare(spec, { requestId, createOnly: false }));
 }
 
 async function powerOffLeader(): Promise<void> {
@@ -63,6 +70,32 @@ test("a crashing version never works, with either leader", async () => {
   expect(await timeUntilWorking()).toBe(Infinity);
   await powerOffLeader();
   expect(await timeUntilWorking()).toBe(Infinity);
+});
+
+test("a version that was applied without replicas gets its trial when it first runs", async () => {
+  await start("web");
+  await world.run(15_000);
+  await update("web", 0);
+  await world.run(15_000);
+  const { spec, rollout } = await inspect();
+  expect(rollout?.status).toBe("done");
+  await resultOf(
+    agent().deployments.declare({ ...spec, replicas: 3 }, { requestId: "2", createOnly: false }),
+  );
+  expect(await timeUntilWorking()).toBeWithin(trialMsDefault, 2 * trialMsDefault);
+});
+
+test("a version that is replaced during its trial is no target for a rollback", async () => {
+  await start("web");
+  await world.run(15_000);
+  const { templateHash } = await inspect();
+  await update("job");
+  while (!runsCurrentVersion(await inspect())) await world.run(100);
+  await update("job");
+  await world.run(60_000);
+  const view = await inspect();
+  expect(view.templateHash).toBe(templateHash);
+  expect(view.rollout?.former.map(({ outcome }) => outcome)).toEqual(["replaced", "failed"]);
 });
 
 test("a failover starts no trial of a version that works", async () => {

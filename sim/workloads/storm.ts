@@ -436,7 +436,9 @@ class Storm {
   }
 
   #isUpdating(): boolean {
-    return this.#deployments.some((name) => this.#ledger.activeCohort(name)?.rollout?.isUnderWay === true);
+    return this.#deployments
+      .flatMap((name) => this.#ledger.activeCohort(name) ?? [])
+      .some(({ rollout, spec }) => rollout?.isUnderWay === true && spec.replicas > 0);
   }
 
   /** An update that waits for capacity keeps its old replicas, even those that restart again and again. */

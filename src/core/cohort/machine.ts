@@ -16,7 +16,7 @@ import { behindProblem, protocolOfChange } from "../../model/fleet/protocol.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Instant, Machine } from "../machine.ts";
 import { applyCommand } from "./log/apply.ts";
-import { asLogged, conflictFlags } from "./log/entry-flags.ts";
+import { asLogged, conflictFlags, trialFlag } from "./log/entry-flags.ts";
 import { changeProblem } from "./leader/change-checks.ts";
 import type { OwnChange } from "./log/commands.ts";
 import { fleetOf, outdatedNodeNames, nodeName, type KnownFleet } from "./fleet.ts";
@@ -314,6 +314,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     const command = {
       ...asLogged(change, this.#state, this.#fleet ?? emptyFleet),
       ...conflictFlags(change, this.#state, { fleet: this.#fleet ?? emptyFleet, by }),
+      ...trialFlag(change, this.#leader.trials.isUntried(this.#state), this.#fleet ?? emptyFleet),
       requestId,
       ...byField(by),
       keepsAdvice: true,

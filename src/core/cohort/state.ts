@@ -119,6 +119,15 @@ export interface HeldUpdate {
 export interface VersionPorts {
   readonly templateHash: string;
   readonly ports: readonly number[];
+  /** The version's aliases and hosts, as they were when another version replaced it. */
+  readonly routes?: readonly PortRoute[];
+}
+
+export interface PortRoute {
+  readonly name: string;
+  /** The container port. */
+  readonly port: number;
+  readonly protocol: "tcp" | "udp";
 }
 
 export interface CohortState {

@@ -45,6 +45,8 @@ export interface PromiseTerms {
   readonly portWaitMs?: number;
   /** The TCP ports that must all have opened before a container without a probe is ready, without a time limit. */
   readonly requiredPorts?: readonly number[];
+  /** Any one of `requiredPorts` is enough. */
+  readonly needsOnePort?: true;
   /** At the award, another replica was running or about to start, so other services may start first. */
   readonly isRedundant?: true;
   /** For jobs: the run and attempt that this promise executes. */

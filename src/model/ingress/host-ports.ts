@@ -11,13 +11,18 @@ type Item = { readonly [field: string]: Json };
 const isList = (value: Json | undefined): value is readonly Json[] => Array.isArray(value);
 const fieldsOf = (item: Json): Item => (typeof item === "object" && !isList(item) ? (item ?? {}) : {});
 
-/** Returns each host's `port`, or else the deployment's only TCP port. */
-export function hostPortsOf({ programs, template }: DeploymentSpec): readonly number[] {
+/** Returns each host's `port`, or else the deployment's only TCP port. The name identifies the host's route. */
+export function hostPortsOf({
+  programs,
+  template,
+}: DeploymentSpec): readonly { readonly name: string; readonly port: number }[] {
   const items = programs?.[ingressProgram];
   const tcp = new Set(portsOf(template).flatMap((one) => (one.protocol === "tcp" ? one.container : [])));
-  return (isList(items) ? items : []).map(fieldsOf).flatMap(({ port, redirectTo }) => {
-    if (port !== undefined) return Number(port);
-    return redirectTo === undefined && tcp.size === 1 ? [...tcp] : [];
+  return (isList(items) ? items : []).flatMap((item) => {
+    const { host = item, path, listen, redirectTo, port: given } = fieldsOf(item);
+    const port = Number(given ?? (tcp.size === 1 ? [...tcp][0] : 0));
+    const isRouted = redirectTo === undefined && Number.isInteger(port) && port > 0 && port <= 65_535;
+    return isRouted ? { name: JSON.stringify([host, path, listen]), port } : [];
   });
 }
 

@@ -57,7 +57,12 @@ import { byKind } from "../schemas/by-kind.ts";
 const promiseIdsSchema = v.array(promiseIdSchema);
 const slotsSchema = v.array(countSchema);
 
-const versionPortsSchema = v.object({ templateHash: hashSchema, ports: openPortsSchema });
+const routeSchema = v.object({ name: v.string(), port: countSchema, protocol: v.picklist(["tcp", "udp"]) });
+const versionPortsSchema = v.object({
+  templateHash: hashSchema,
+  ports: openPortsSchema,
+  routes: v.exactOptional(v.array(routeSchema)),
+});
 
 const stamp = { atMs: millisSchema, actor: v.union([idSchema, v.literal("user")]), proposal: countSchema };
 /** The name of the user or deployment that made a request. */
@@ -70,6 +75,7 @@ const request = {
   checksEnds: v.exactOptional(v.literal(true)),
   skipsUsedNumbers: v.exactOptional(v.literal(true)),
   opensData: v.exactOptional(v.literal(true)),
+  isUntried: v.exactOptional(v.literal(true)),
   opensConflict: v.exactOptional(v.literal(true)),
   endsConflicts: v.exactOptional(v.literal(true)),
   restatesSpec: v.exactOptional(v.literal(true)),

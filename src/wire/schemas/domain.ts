@@ -144,6 +144,7 @@ export const termsSchema = v.object({
   guarantee: v.exactOptional(v.literal("exclusive")),
   portWaitMs: v.exactOptional(countSchema),
   requiredPorts: v.exactOptional(openPortsSchema),
+  needsOnePort: v.exactOptional(v.literal(true)),
   isRedundant: v.exactOptional(v.literal(true)),
   run: v.exactOptional(runTermsSchema),
 });

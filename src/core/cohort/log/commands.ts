@@ -341,6 +341,8 @@ export interface RequestStamp {
   readonly skipsUsedNumbers?: true;
   /** Added by the leader: additional replicas first get the slots that have data. */
   readonly opensData?: true;
+  /** Added by the leader: the desired version has not passed its trial. */
+  readonly isUntried?: true;
   /** Added by the leader: a conflict that the entry records stays open. */
   readonly opensConflict?: true;
   /** Added by the leader: the open conflicts end if the request succeeds. */

@@ -38,6 +38,8 @@ export interface Draft {
    * Whether the entry has the `checksEnds` flag: a replica that ended without an exit code counts as failed.
    */
   readonly checksEnds: boolean;
+  /** Whether the entry has the `isUntried` flag. */
+  readonly isUntried: boolean;
   epoch: number;
   status: CohortState["status"];
   spec: DeploymentSpec;
@@ -81,6 +83,7 @@ export function openDraft(
     readonly actor: NodeId | "user";
     readonly by?: string;
     readonly checksEnds?: true;
+    readonly isUntried?: true;
     readonly skipsUsedNumbers?: true;
   },
 ): Draft {
@@ -91,6 +94,7 @@ export function openDraft(
     actor: stamp.actor,
     by: stamp.by,
     checksEnds: stamp.checksEnds === true,
+    isUntried: stamp.isUntried === true,
     epoch: base.epoch,
     status: base.status,
     spec: base.spec,

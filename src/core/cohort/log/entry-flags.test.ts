@@ -170,3 +170,10 @@ test("an award without `protectsData` gives no slot the desired version during a
   const states = replayed(paused, award, { protectsData: true });
   expect(states.map(({ promises }) => promises.size)).toEqual([1, 2]);
 });
+
+test("isUntried records a version that is up as replaced", () => {
+  const first = running(specOf(1));
+  const rollout = { version: 2, declaredMs: 0, isUnderWay: true, former: [] };
+  const states = replayed({ ...first, rollout }, declare(specOf(1, "web:3"), "third"), { isUntried: true });
+  expect(states.map((state) => state.rollout?.former[0]?.outcome)).toEqual(["ran", "replaced"]);
+});

@@ -9,6 +9,7 @@
  * | `checksEnds`       | all requests       | counts an unknown exit code as 0                                        |
  * | `skipsUsedNumbers` | all requests       | may compute a template hash that another lineage has already used       |
  * | `opensData`        | all requests       | scales up into the lowest slots, even if only higher ones have data     |
+ * | `isUntried`        | a new version      | records the outgoing version as `ran` if half of its replicas are up    |
  * | `opensConflict`    | `met`, `hold`      | records a conflict only in the history                                  |
  * | `endsConflicts`    | users' changes     | leaves the open conflicts open                                          |
  * | `restatesSpec`     | `scale`, `declare` | uses no spec version if the spec is already as requested                |
@@ -109,6 +110,17 @@ export function asLogged(
     ...(state?.rollout?.failure === undefined ? {} : { endsFailure: true }),
     keepsVersion: true,
   };
+}
+
+/** Returns the flag of a change that may replace a version before the end of its trial. */
+export function trialFlag(
+  change: UserChange,
+  isUntried: boolean,
+  fleet: KnownFleet,
+): Pick<RequestStamp, "isUntried"> {
+  return isUntried && hashingKinds.has(change.kind) && outdatedNodeNames(fleet, 7).length === 0
+    ? { isUntried }
+    : {};
 }
 
 /** Returns the flags that open, decide and end conflicts. */

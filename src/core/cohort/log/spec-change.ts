@@ -17,6 +17,7 @@ import {
 import { aroundCopies, bindSlots, unbindSlots } from "../storage/spec-rules.ts";
 import { firstUpdatedSlot } from "../../../model/deployment/update-policy.ts";
 import { isOutdated } from "../versions/kept-versions.ts";
+import { keepRoutes } from "../versions/port-routes.ts";
 
 /**
  * Time that a restarted replica must run before it counts as healthy when choosing which replicas to remove.
@@ -59,6 +60,7 @@ export function changeSpec(
       ...rolloutOf(draft, templateHash, change),
       ...omitUndefined({ aroundCopies: aroundCopies(draft, spec) }),
     };
+  if (!isSameTemplate) keepRoutes(draft);
   followPartition(draft, spec, templateHash);
   bindSlots(draft, spec);
   unbindSlots(draft, spec);
@@ -162,10 +164,10 @@ function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: Spe
   const { version, declaredMs, isUnderWay, isPaused } = before;
   const failed = failure ?? before.failure;
   const hasFailed = failed?.templateHash === draft.templateHash;
-  // A version that runs in at least half of the replicas counts as working even during its monitoring period,
-  // because a user may apply the next version before that period ends.
+  // A user may apply the next version after this one has passed its trial, but before it has settled.
+  const hasPassed = !draft.isUntried && isFullyRolledOut(draft);
   const isPresumed = before.isRecovered === true && !hasTrouble(draft);
-  const hasRun = !isUnderWay || before.hasRun === true || isPresumed || isFullyRolledOut(draft);
+  const hasRun = !isUnderWay || before.hasRun === true || isPresumed || hasPassed;
   const { missing, ...template } = draft.spec.template;
   // A version that could not start without what it lacked is no target for a rollback.
   const isIncomplete = missing !== undefined && isStopped(draft.spec);

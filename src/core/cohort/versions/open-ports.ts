@@ -1,31 +1,42 @@
-/** Records the TCP ports that each version has opened, so that the next version can be required to open them. */
-import { openPortsMax, type InstanceReport } from "../../../model/cohort/promise.ts";
+/** Records the TCP ports that all replicas of a version have opened, so that the next version can be required to open them. */
+import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import { outdatedNodeNames } from "../fleet.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 import type { Draft } from "../log/draft.ts";
-import type { CohortState, VersionPorts } from "../state.ts";
+import { isRunning, type CohortState, type VersionPorts } from "../state.ts";
 
 export function openPortsOf({ openPorts }: CohortState, hash: string): readonly number[] {
   return openPorts?.find(({ templateHash }) => templateHash === hash)?.ports ?? [];
 }
 
 export class OpenPorts {
-  /** The reported ports that may be missing from the log. A new leader asks all nodes, so it gets them again. */
+  /** The ports of each replica. A new leader asks all nodes, so it gets them again. */
   readonly #reported = new Map<PromiseId, readonly number[]>();
 
-  observe({ promise, openPorts }: InstanceReport): void {
-    if (openPorts !== undefined) this.#reported.set(promise, openPorts);
+  observe({ promise, openPorts = [] }: InstanceReport): void {
+    // A replica's list only grows, and reports may arrive out of order.
+    if (openPorts.length >= (this.#reported.get(promise)?.length ?? 0))
+      this.#reported.set(promise, openPorts);
   }
 
-  /** Returns all ports of a version for which the state lacks some. */
+  /**
+   * Returns the ports that all ready replicas of a version have opened, if the state has other ports. A version needs
+   * all its replicas for that, because the last one left in an update may be the only one that listens on a port.
+   */
   missing({ state, fleet }: LeaderStep): VersionPorts | undefined {
-    for (const [id, reported] of this.#reported) {
-      const templateHash = state.promises.get(id)?.templateHash;
-      const known = openPortsOf(state, templateHash ?? "");
-      const ports = [...new Set([...known, ...reported])].slice(0, openPortsMax);
-      if (templateHash === undefined || ports.length === known.length) this.#reported.delete(id);
-      else return outdatedNodeNames(fleet, 7).length > 0 ? undefined : { templateHash, ports };
+    for (const id of this.#reported.keys()) if (!state.promises.has(id)) this.#reported.delete(id);
+    const versions = Map.groupBy(state.promises.values().filter(isRunning), (one) => one.templateHash);
+    for (const [templateHash, replicas] of versions) {
+      const lacksCapacity =
+        versions.size === 1 && templateHash === state.templateHash && state.unplaced.key !== "";
+      if (replicas.length < state.spec.replicas && !lacksCapacity) continue;
+      const lists = replicas.map(({ id }) => this.#reported.get(id));
+      if (lists.includes(undefined)) continue;
+      const ports = (lists[0] ?? []).filter((port) => lists.every((list) => list?.includes(port)));
+      const known = openPortsOf(state, templateHash);
+      if (ports.length !== known.length || ports.some((port) => !known.includes(port)))
+        return outdatedNodeNames(fleet, 7).length > 0 ? undefined : { templateHash, ports };
     }
     return undefined;
   }
@@ -35,6 +46,10 @@ export function applyOpenPorts(draft: Draft, opened: VersionPorts): void {
   const kept = new Set(
     [draft, ...draft.promises.values(), ...(draft.rollout?.former ?? [])].map((one) => one.templateHash),
   );
+  const known = draft.openPorts?.find(({ templateHash }) => templateHash === opened.templateHash);
   kept.delete(opened.templateHash);
-  draft.openPorts = [...(draft.openPorts ?? []).filter(({ templateHash }) => kept.has(templateHash)), opened];
+  draft.openPorts = [
+    ...(draft.openPorts ?? []).filter(({ templateHash }) => kept.has(templateHash)),
+    { ...known, ...opened },
+  ];
 }

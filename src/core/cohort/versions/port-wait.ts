@@ -4,12 +4,11 @@
  */
 import { openPortsMax, type PromiseTerms } from "../../../model/cohort/promise.ts";
 import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
-import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
-import { hostPortsOf } from "../../../model/ingress/host-ports.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { openPortsOf } from "./open-ports.ts";
-import { successorOf } from "./renumbered-ports.ts";
+import { routesSince } from "./port-routes.ts";
 import { isReturn, lastThatRan } from "./versions.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 
@@ -41,13 +40,13 @@ export function portWaitOf(
 }
 
 /**
- * Returns the ports without which a replica of an update is not ready: the ports that the last working version
- * has opened, under their new numbers. An undo is compared with the earlier run of its own version.
+ * Returns the ports without which a replica of an update is not ready: the targets of the routes that worked in the
+ * last working version, or else one of the declared ports that it opened. An undo is compared with the earlier run of its own version.
  */
 export function requiredPortsOf(
   state: CohortState,
   { templateHash }: PromiseRecord,
-): Pick<PromiseTerms, "requiredPorts"> {
+): Pick<PromiseTerms, "requiredPorts" | "needsOnePort"> {
   const { rollout, spec } = state;
   const { template } = spec;
   const working = rollout?.hasRun === true ? { templateHash, template } : lastThatRan(rollout);
@@ -55,18 +54,24 @@ export function requiredPortsOf(
   // These versions never fail, so their replicas would wait forever.
   if (isReturn(rollout, templateHash) || template.restart === "never" || spec.job !== undefined) return {};
   const open = openPortsOf(state, working.templateHash);
-  const renumbered = tcpPortsOf(working.template)
-    .filter(({ container }) => open.includes(container))
-    .flatMap((port) => successorOf(port, working.template, template)?.container ?? []);
-  const used = [...tcpPortsOf(template).map(({ container }) => container), ...hostPortsOf(spec)];
-  const ports = new Set([...renumbered, ...used.filter((port) => open.includes(port))]);
+  const routed = routesSince(state, working)
+    .filter(
+      ({ protocol, port, oldPort = port }) =>
+        protocol === "tcp" && (open.includes(port) || open.includes(oldPort)),
+    )
+    .map(({ port }) => port);
+  const [before, after] = [tcpPortsOf(working.template), tcpPortsOf(template)];
+  const isRenumbered =
+    before.length === 1 && after.length === 1 && before.every((port) => open.includes(port));
+  const ports = routed.length > 0 ? routed : after.filter((port) => isRenumbered || open.includes(port));
   // The first open port starts a warm replica's snapshot.
-  const requiredPorts = [...ports].slice(0, template.warm === true ? 1 : openPortsMax);
-  return requiredPorts.length === 0 ? {} : { requiredPorts };
+  const requiredPorts = [...new Set(ports)].slice(0, template.warm === true ? 1 : openPortsMax);
+  if (requiredPorts.length === 0) return {};
+  return { requiredPorts, ...(routed.length === 0 && requiredPorts.length > 1 && { needsOnePort: true }) };
 }
 
-function tcpPortsOf(template: ReplicaTemplate): readonly PortSpec[] {
-  return portsOf(template).filter(({ protocol }) => protocol === "tcp");
+function tcpPortsOf(template: ReplicaTemplate): readonly number[] {
+  return [...new Set(portsOf(template).flatMap((one) => (one.protocol === "tcp" ? one.container : [])))];
 }
 
 /**

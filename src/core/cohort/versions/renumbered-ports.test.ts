@@ -15,10 +15,10 @@ const alias: Use = (target) => ({
 const host: Use = (port) => ({ programs: { "muster/entrance": [{ host: "example.org", port }] } });
 
 /** Returns an update from port 8080 to 9090, with these numbers of ready old and new replicas. */
-function during(use: Use, old: number, fresh: number): CohortState {
+function during(use: Use, old: number, fresh: number, oldUse = use): CohortState {
   const specWith = (container: number): DeploymentSpec => ({
     ...specOf(2, `web:${container}`, [{ container, protocol: "tcp" }]),
-    ...use(container),
+    ...(container === 8080 ? oldUse : use)(container),
   });
   const change = {
     kind: "declare",
@@ -26,7 +26,11 @@ function during(use: Use, old: number, fresh: number): CohortState {
     templateHash: "web:9090",
     createOnly: false,
   } as const;
-  const { machine } = running(specWith(8080)).feed({ kind: "request", requestId: "update", change });
+  const harness = running(specWith(8080));
+  harness
+    .report("b", "g/1", 2, "running", { openPorts: [8080] })
+    .report("c", "g/2", 2, "running", { openPorts: [8080] });
+  const { machine } = harness.feed({ kind: "request", requestId: "update", change });
   const state = defined(machine.state, "a state");
   const first = defined(state.promises.get("g/1"), "a promise");
   const promises = Array.from({ length: old + fresh }, (_, replica) => {
@@ -66,6 +70,19 @@ test.each([
 
 test("all replicas stay listed if nothing forwards to the port, or if the old version has opened the new number", () => {
   expect(listed(during(() => ({}), 2, 1))).toEqual([0, 1, 2]);
-  const openPorts = [{ templateHash: "web:8080", ports: [9090] }];
-  expect(listed({ ...during(alias, 2, 1), openPorts })).toEqual([0, 1, 2]);
+  const state = during(alias, 2, 1);
+  const openPorts = defined(state.openPorts, "open ports").map((one) => ({ ...one, ports: [9090] }));
+  expect(listed({ ...state, openPorts })).toEqual([0, 1, 2]);
+});
+
+test("no connection goes to a port that the old version did not expose in the same way", () => {
+  const local: Use = (container) =>
+    specOf(2, `web:${container}`, [{ container, published: 80, local: true, protocol: "tcp" }]);
+  const both: Use = (port) => ({ ...published(port), ...alias(port) });
+  for (const use of [published, host, both])
+    for (const oldUse of [() => ({}), local, alias]) {
+      const state = during(use, 2, 1, oldUse);
+      expect(listed(state)).toEqual([0, 1, 2]);
+      expect(endpointsOf(state).ports).toMatchObject([{ container: 9090 }]);
+    }
 });

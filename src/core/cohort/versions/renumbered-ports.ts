@@ -1,37 +1,14 @@
 /** Updates that change a container port's number, so that old and new replicas serve a client on different ports. */
-import {
-  anyPort,
-  type DeploymentSpec,
-  type PortSpec,
-  type ReplicaTemplate,
-} from "../../../model/deployment/spec.ts";
+import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
-import { hostPortsOf, withHostPorts } from "../../../model/ingress/host-ports.ts";
+import { withHostPorts } from "../../../model/ingress/host-ports.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { openPortsOf } from "./open-ports.ts";
+import { routesSince } from "./port-routes.ts";
 
 /** The old numbers by the new ones. */
 type Numbers = ReadonlyMap<number, number>;
-
-/** Returns the port with the same published number, or else with the same number. Others pair up in order. */
-export function successorOf(
-  port: PortSpec,
-  old: ReplicaTemplate,
-  next: ReplicaTemplate,
-): PortSpec | undefined {
-  const alike = (template: ReplicaTemplate) =>
-    portsOf(template).filter((one) => one.protocol === port.protocol);
-  const [before, after] = [alike(old), alike(next)];
-  const only = (ports: readonly PortSpec[], others: readonly PortSpec[]): readonly PortSpec[] =>
-    ports.filter(({ container }) => others.every((one) => one.container !== container));
-  const { container, published = anyPort } = port;
-  return (
-    after.find((one) => published !== anyPort && one.published === published) ??
-    after.find((one) => one.container === container) ??
-    only(after, before)[only(before, after).findIndex((one) => one.container === container)]
-  );
-}
 
 /**
  * Returns the state from which the endpoints are listed. A published port, an alias or a host leads to one port
@@ -58,22 +35,27 @@ export function withCommonPorts(state: CohortState): CohortState {
   return { ...state, spec, promises: new Map(promises) };
 }
 
-/** Returns the renumbered ports that something forwards to, and that the old version does not serve. */
-function oldNumbers(state: CohortState, hash: string, old: ReplicaTemplate): Numbers {
-  const { template, aliasMaps = [] } = state.spec;
-  const served = [...portsOf(old).map(({ container }) => container), ...openPortsOf(state, hash)];
-  const isTarget = ({ container, published = anyPort, direct }: PortSpec): boolean =>
-    (published !== anyPort && direct === undefined) ||
-    aliasMaps.some(({ ports = [] }) => ports.some(({ target }) => target === container)) ||
-    hostPortsOf(state.spec).includes(container);
-  return new Map(
-    portsOf(old).flatMap((port) => {
-      const next = successorOf(port, old, template);
-      return next && !served.includes(next.container) && isTarget(next)
-        ? [[next.container, port.container]]
-        : [];
-    }),
-  );
+/**
+ * Returns the renumbered ports that the old version does not serve. All routes to such a port must have led to the
+ * same old port, or else a new route would expose a port that the old version kept private.
+ */
+function oldNumbers(state: CohortState, templateHash: string, template: ReplicaTemplate): Numbers {
+  if (templateHash === state.templateHash) return new Map();
+  const served = [
+    ...portsOf(template).map(({ container }) => container),
+    ...openPortsOf(state, templateHash),
+  ];
+  // Each node routes a direct port by its own replica's template.
+  const direct = portsOf(state.spec.template).filter((one) => one.direct === true);
+  const routes = routesSince(state, { templateHash, template });
+  const numbers = new Map<number, number>();
+  for (const [port, some] of Map.groupBy(routes, (one) => one.port)) {
+    const [old, ...others] = new Set(some.map(({ oldPort }) => oldPort));
+    const isBalanced = some.length > direct.filter(({ container }) => container === port).length;
+    if (old !== undefined && old !== port && others.length === 0 && isBalanced && !served.includes(port))
+      numbers.set(port, old);
+  }
+  return numbers;
 }
 
 function renumbered(spec: DeploymentSpec, numbers: Numbers): DeploymentSpec {

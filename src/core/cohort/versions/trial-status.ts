@@ -14,7 +14,7 @@ import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { observationsOf, type Observation, type Observations } from "./observations.ts";
 import { slotsThatRan } from "./past-runs.ts";
 import { rolledOutReplicas } from "./version-watch.ts";
-import { isReturn } from "./versions.ts";
+import { isReturn, lastThatRan } from "./versions.ts";
 
 /** The 250 ms within which a node reports a container's exit, plus the time for that report to commit. */
 const exitReportMs = 350;
@@ -23,6 +23,7 @@ export class TrialStatus {
   readonly #trialMs: number;
   #observations: Observations = new Map();
   #isFirstProven: boolean | undefined;
+  #passedVersion: number | undefined;
   #deadline: Instant | undefined;
 
   constructor(trialMs: number) {
@@ -42,11 +43,22 @@ export class TrialStatus {
     this.#deadline = undefined;
     this.#observations = observationsOf(state, this.#observations, now);
     this.#isFirstProven ??= slotsThatRan(state.history, wallMs).size > 0;
-    if (!this.isOnFirstTrial(state)) return;
+    if (isStopped(state.spec) || !(this.isOnFirstTrial(state) || this.isUntried(state))) return;
     const ends = rolledOutReplicas(step)?.map((one) => this.#endOf(state, one, this.#observations));
     const endAt = Math.max(now, ...(ends ?? [Infinity]));
-    if (endAt <= now) this.#isFirstProven = true;
-    else if (endAt < Infinity) this.#deadline = endAt;
+    if (endAt > now) this.#deadline = endAt < Infinity ? endAt : undefined;
+    else if (state.rollout === undefined) this.#isFirstProven = true;
+    else this.#passedVersion = state.rollout.version;
+  }
+
+  /** Returns whether an update has yet to pass its trial, so that an earlier version is the better rollback target. */
+  isUntried(state: CohortState | undefined): boolean {
+    const rollout = state?.job === undefined ? state?.rollout : undefined;
+    return (
+      rollout?.isUnderWay === true &&
+      rollout.version !== this.#passedVersion &&
+      lastThatRan(rollout) !== undefined
+    );
   }
 
   /** Returns whether the deployment's first version has yet to show that it works. */

@@ -22,7 +22,7 @@ import { outdatedNodeNames } from "../fleet.ts";
 import { failureActionOf } from "./return-checks.ts";
 import { outageLimitMs } from "./outage.ts";
 import type { Observations } from "./observations.ts";
-import { mayFail } from "./versions.ts";
+import { isReturn, mayFail } from "./versions.ts";
 import { isOutdated } from "./kept-versions.ts";
 import { crashLoopRestarts } from "../../../model/deployment/crash-loop.ts";
 
@@ -30,7 +30,10 @@ import { crashLoopRestarts } from "../../../model/deployment/crash-loop.ts";
 export function watchVersion(step: LeaderStep, observations: Observations): Instant | undefined {
   const { state, now, options } = step;
   if (state.rollout?.isUnderWay !== true || state.status !== "active") return undefined;
-  const { templateHash, spec } = state;
+  const { templateHash, spec, rollout } = state;
+  // A version that has never run gets its trial when the deployment starts.
+  const isNew = (rollout.hasRun ?? rollout.isRecovered) === undefined && !isReturn(rollout, templateHash);
+  if (isNew && isStopped(spec) && state.job === undefined) return undefined;
   const fresh = servingOf(step).filter((promise) => promise.templateHash === templateHash);
   const failure = mayFail(state.rollout) ? failureOf(step, fresh, observations) : {};
   if (failure.cause !== undefined) {

@@ -225,8 +225,18 @@ test("undo returns to the last version that ran, or to the given version", () =>
   expect(ask(harness, { kind: "undo", to: 2 })).toMatchObject({ value: { templateHash: "web:2" } });
 });
 
-test("undo returns to a version that ran in all replicas but had not settled", () => {
-  const harness = declare(running(), "web:2").report("c", "g/3", 1, "running").pass(options.trialMs);
+test("undo returns to a version that had passed its probes in all replicas but had not settled", () => {
+  const times = { initialDelayMs: 0, periodMs: 1_000, timeoutMs: 1_000 };
+  const readiness = {
+    ...times,
+    action: { kind: "tcp", port: 80 },
+    successThreshold: 1,
+    failureThreshold: 1,
+  } as const;
+  const template = singleContainer({ image: "web:2", probes: { readiness } });
+  const harness = declare(running(), "web:2", { template })
+    .report("c", "g/3", 1, "running")
+    .pass(options.trialMs);
   harness.report("c", "g/2", 9, "stopped");
   prepare(harness).report("b", "g/4", 1, "running").report("b", "g/1", 9, "stopped");
   expect(rolloutOf(harness).isUnderWay).toBe(true);

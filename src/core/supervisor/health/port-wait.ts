@@ -42,7 +42,8 @@ export function addOpenPorts(instance: Instance, ports: readonly number[]): void
 
 /** Returns the container's required ports that have never been open. An undeclared port is the first container's. */
 function missingPorts({ entry: { terms, openPorts = [] } }: Instance, part: Part): readonly number[] {
-  const { template, requiredPorts = [] } = terms;
+  const { template, requiredPorts = [], needsOnePort } = terms;
+  if (needsOnePort === true && requiredPorts.some((port) => openPorts.includes(port))) return [];
   const isFirst = part.index === template.initContainers.length;
   const isOwn = (port: number): boolean =>
     part.template.ports.some(({ container }) => container === port) ||

@@ -374,7 +374,8 @@ function rolloutView(state: CohortState, isOnFirstTrial: boolean): RolloutView {
   return {
     ...rest,
     ...(failure === undefined || failure.isOver === true ? {} : { failure }),
-    status: isPaused === true ? "paused" : isUnderWay && !isIdle ? "under-way" : "done",
+    status:
+      isPaused === true ? "paused" : isUnderWay && !isIdle && !isStopped(state.spec) ? "under-way" : "done",
     former: former.map(({ template, ...one }) => ({
       ...one,
       ...dataSince(state, { template, ...one }),
