@@ -1,4 +1,5 @@
 /** The leader's checks of a request before it is logged. Unlike a refusal in the log, these may change in any release. */
+import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { splitProblem } from "../../../model/storage/split-volumes.ts";
 import type { UserChange } from "../log/commands.ts";
@@ -8,6 +9,7 @@ import type { CohortState } from "../state.ts";
 import { formerVersion } from "../versions/apply-rollout.ts";
 import { waitingUpdate } from "../versions/held-update.ts";
 import { returnProblem } from "../versions/return-checks.ts";
+import { isReturn } from "../versions/versions.ts";
 
 export function changeProblem(
   state: CohortState,
@@ -27,5 +29,8 @@ export function changeProblem(
   }
   if (change.kind !== "undo" || (change.to === undefined && held !== undefined)) return undefined;
   const former = formerVersion(state, change.to);
-  return former.ok ? returnProblem(state, former.value) : undefined;
+  if (former.ok) return returnProblem(state, former.value);
+  if (change.to !== undefined || !isReturn(state.rollout, state.templateHash)) return undefined;
+  const message = `${deploymentName(state.spec)} was already rolled back automatically, to its oldest working version`;
+  return { ...former.error, message };
 }
