@@ -10,7 +10,7 @@ import { isStopped } from "../../model/deployment/replica-count.ts";
 import { baseHash } from "../../model/deployment/spec-version.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { isScheduledJob } from "../../model/deployment/workload.ts";
-import { problemsOf } from "../../model/problems/diagnosis.ts";
+import { awaitsUpdate, problemsOf } from "../../model/problems/diagnosis.ts";
 import { hasCode, ignoreNotFound } from "../../model/problems/problem.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { Key } from "../declared.ts";
@@ -34,6 +34,8 @@ export interface ExpectedVersion extends Key {
   readonly templateHash?: string | undefined;
   /** The version only has to be ready, because it has run before or is about to be replaced. */
   readonly skipsWatch?: boolean;
+  /** The release is undone if it fails, so the leader must also have ended the rollout. */
+  readonly isAtomic?: boolean | undefined;
   /** The next release is about to begin. A version that has run counts, whatever happened to it afterwards. */
   readonly isFinal?: boolean;
   /** The job is deleted after its success. */
@@ -54,9 +56,10 @@ interface Progress {
 }
 
 export function expectedVersions(namespace: string, release: StoredRelease): readonly ExpectedVersion[] {
-  const skipsWatch = release.undoTo !== undefined;
+  const { isAtomic, undoTo } = release;
+  const skipsWatch = undoTo !== undefined;
   return release.deployments.flatMap(({ name, templateHash, isPruned, expires }) =>
-    isPruned === true ? [] : { namespace, name, templateHash, skipsWatch, expires },
+    isPruned === true ? [] : { namespace, name, templateHash, skipsWatch, isAtomic, expires },
   );
 }
 
@@ -160,9 +163,11 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
     return failed(runFailure(view, job.last));
   const isFirst = rollout?.former.some(({ outcome }) => outcome === "ran") !== true;
   const isSettled = !isFirst && rollout?.status === "done";
+  const isCurrent = (slot: number): boolean =>
+    replicas.some((one) => one.replica === slot && one.phase === "backoff" && !awaitsUpdate(view, one));
   const crash = problems.find((one) =>
     one.kind === "backoff"
-      ? isFirst && one.restarts >= crashLoopRestarts
+      ? isFirst && one.restarts >= crashLoopRestarts && isCurrent(one.replica)
       : one.kind === "failed" && one.needs === "person",
   );
   if (crash !== undefined && !isSettled && ageMs < crashAgeMs) return failed(waitFailure(view, crash));
@@ -179,7 +184,8 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
   const live = replicas.filter(({ phase }) => !["completed", "broken", "stopped"].includes(phase));
   const isMixed = !isScheduledJob(spec) && live.length > view.desired;
   if (!runsCurrentVersion(view)) return waiting;
-  if (expected.skipsWatch !== true && !versionWorks(view))
+  const isWatched = rollout?.status === "under-way" && job === undefined && view.running > 0;
+  if (expected.skipsWatch !== true && (!versionWorks(view) || (isWatched && expected.isAtomic === true)))
     return { ...waiting, state: `${formatName(name)}: ${formatTrial(view) ?? "watching the new replicas"}` };
   return isMixed ? { ...waiting, onlyOldRemain: hasOnlyOldSurplus(view) } : { outcome: "succeeded" };
 }

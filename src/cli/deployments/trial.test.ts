@@ -102,3 +102,20 @@ test("a passed probe needs no trial, and neither do more replicas of a working v
   await run("scale web 3");
   expect(await longestTrialMs(3)).toBeLessThanOrEqual(350);
 });
+
+const crashesAfterProbe = `${probe}, entrypoint: [/crash-after, '4000']`;
+
+test.each([1, 3])("--atomic undoes %d replicas that crash after they have passed their probes", async (n) => {
+  const { apply } = project();
+  await apply(`replicas: ${n}, ${probe}`);
+  const { code, text } = await apply(`replicas: ${n}, ${crashesAfterProbe}`, "--atomic");
+  expect([code, text]).toEqual([1, expect.stringContaining("the release was undone")]);
+  expect(text.match(/^muster: /gm)).toHaveLength(1);
+});
+
+test("an undo after an automatic rollback says that the rollback has happened", async () => {
+  const { apply, run } = project();
+  await apply(probe);
+  await apply("entrypoint: [/crash-after, '10']");
+  expect((await run("rollout undo web")).text).toContain("was already rolled back");
+});

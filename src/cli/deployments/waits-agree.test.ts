@@ -109,6 +109,12 @@ test.each<[string, Partial<DeploymentView>]>([
   expect([versionWorks(healthy), versionWorks({ ...healthy, ...change })]).toEqual([true, false]);
 });
 
+test("a release does not fail because a replica of the replaced version crashes", async () => {
+  const crashing = { templateHash: "replaced", phase: "backoff", ready: false, restarts: 9 } as const;
+  using shown = showing((poll) => (poll < 3 ? crashing : {}));
+  expect(await succeeds(waitForVersions(shown.client, [key], options))).toBe(true);
+});
+
 test("a default timeout outlasts the start period of an image, and then readyWithin", async () => {
   const [periodPolls, readyPolls] = [3, readyWithinMsDefault / pollMs];
   const message = causeText("in-start-period");

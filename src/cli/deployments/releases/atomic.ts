@@ -73,7 +73,12 @@ export async function applyAtomically(
     await printWriteNotes(context, writes, flags);
     const versions = writes.flatMap((one) =>
       one.kind === "deployment"
-        ? { ...one.key, templateHash: one.response.templateHash, expires: deletesItself(one.job) }
+        ? {
+            ...one.key,
+            templateHash: one.response.templateHash,
+            expires: deletesItself(one.job),
+            isAtomic: true,
+          }
         : [],
     );
     if (keys.length > 0) await noteDeadlines();
