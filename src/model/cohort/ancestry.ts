@@ -50,6 +50,8 @@ export interface HeldInstance {
   readonly templateHash: string;
   /** The completion of a job's attempt. Absent before protocol 7. */
   readonly completion?: number;
+  /** See `fixedConfigsDigest`. Absent before protocol 7. */
+  readonly configsDigest?: string;
   readonly report: InstanceReport;
 }
 

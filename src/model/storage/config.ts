@@ -4,6 +4,7 @@
  * that the template alone is enough to start a replica.
  */
 import type { ContainerTemplate, ReplicaTemplate } from "../deployment/spec.ts";
+import { tagDigestOf } from "../deployment/programs.ts";
 import { csiSecretsOf } from "./csi.ts";
 import type { EmbeddedConfig, DeclinedVersion } from "./sources.ts";
 
@@ -113,6 +114,29 @@ export function newerConfigsFor(
   return offered.filter((config) =>
     configs.some((held) => held.name === config.name && isNewerVersion(held, config)),
   );
+}
+
+/** Returns the configs in `offered` that the template uses with another time or content, even an older one. */
+export function otherConfigsFor(
+  { configs = [] }: Pick<ReplicaTemplate, "configs">,
+  offered: readonly EmbeddedConfig[],
+): readonly EmbeddedConfig[] {
+  return offered.filter((config) =>
+    configs.some((held) => held.name === config.name && !isSameCopy(held, config)),
+  );
+}
+
+export function isSameCopy(a: EmbeddedConfig | undefined, b: EmbeddedConfig): boolean {
+  return a?.setMs === b.setMs && isSameContent(a, b);
+}
+
+/**
+ * Returns a digest of the contents that a replica reads only when it starts, or undefined if there are none. Two
+ * lineages can give one template hash to different contents.
+ */
+export function fixedConfigsDigest(template: ReplicaTemplate): string | undefined {
+  const fixed = (template.configs ?? []).filter(({ name }) => !isReloaded(template, name));
+  return fixed.length === 0 ? undefined : tagDigestOf(JSON.stringify(fixed.map(({ content }) => content)));
 }
 
 /** Returns the template with its configs replaced by the given configs of the same name. */

@@ -8,6 +8,8 @@ import { hasRun } from "../../core/cohort/scheduling/data-nodes.ts";
 import type { HeldInstance } from "../../model/cohort/ancestry.ts";
 import type { DeploymentId, GroupId, PromiseId } from "../../model/ids.ts";
 import type { CohortRef } from "../../model/cohort/promise.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { fixedConfigsDigest } from "../../model/storage/config.ts";
 import { mayWin } from "../../core/bootstrap/recovery/voter-responses.ts";
 import { pollVoters, type PollPorts } from "../cohorts/routing/poll-voters.ts";
 import type { PromiseTableDriver } from "./promise-table-driver.ts";
@@ -91,6 +93,7 @@ export function heldOf(
       replica: terms.replica,
       templateHash: terms.templateHash,
       ...(terms.run && { completion: terms.run.completion }),
+      ...omitUndefined({ configsDigest: fixedConfigsDigest(terms.template) }),
       report,
     }));
 }

@@ -163,6 +163,7 @@ export const heldSchema = v.array(
     replica: countSchema,
     templateHash: hashSchema,
     completion: v.exactOptional(countSchema),
+    configsDigest: v.exactOptional(hashSchema),
     report: reportSchema,
   }),
 );

@@ -5,7 +5,7 @@
  * version into the hash, and the lineages may have rotated at different spec versions.
  */
 import { commonVersion } from "../../../model/cohort/ancestry.ts";
-import { newerConfigsFor } from "../../../model/storage/config.ts";
+import { fixedConfigsDigest, newerConfigsFor, withEmbeddedConfigs } from "../../../model/storage/config.ts";
 import { pinFor } from "../../../model/images/pin.ts";
 import { otherFieldChanges } from "../../../model/deployment/spec-changes.ts";
 import { baseHash, isSameVersion, numberInHash } from "../../../model/deployment/spec-version.ts";
@@ -13,6 +13,24 @@ import type { UserChange } from "../log/commands.ts";
 import type { CohortState } from "../state.ts";
 
 type Met = Extract<UserChange, { readonly kind: "met" }>;
+
+/**
+ * Returns the merge entry without the config contents that the losing lineage has under this lineage's template
+ * hash. An update would never replace a replica with such contents, so it must not be adopted.
+ */
+export function withoutOtherContents(met: Met, { spec, templateHash }: CohortState): Met {
+  const own = fixedConfigsDigest(spec.template);
+  if (own === undefined) return met;
+  const held = met.held.filter(
+    (one) =>
+      one.templateHash !== templateHash || one.completion !== undefined || (one.configsDigest ?? own) === own,
+  );
+  const { declared } = met;
+  if (declared?.templateHash !== templateHash || fixedConfigsDigest(declared.spec.template) === own)
+    return { ...met, held };
+  const template = withEmbeddedConfigs(declared.spec.template, spec.template.configs ?? []);
+  return { ...met, held, declared: { ...declared, spec: { ...declared.spec, template } } };
+}
 
 /**
  * Returns the merge entry. If the losing lineage's spec differs only in its config or secret versions, this

@@ -43,7 +43,7 @@ import { numberInHash } from "../../../model/deployment/spec-version.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
 import type { LocksChange } from "../locks/apply-locks.ts";
-import { withoutRotation } from "../lineages/rotated-configs.ts";
+import { withoutOtherContents, withoutRotation } from "../lineages/rotated-configs.ts";
 import { isProgramName } from "../../../model/permissions/program.ts";
 import { hasVersion } from "../lineages/conflicts.ts";
 import { preferredSpec, restatesSpec } from "../lineages/precedence.ts";
@@ -87,7 +87,7 @@ export function asLogged(
     const runs =
       state.job && ({ keepsRuns: true, ...(isUpgraded && ({ keepsAttempts: true } as const)) } as const);
     const met = {
-      ...withoutRotation(isUpgraded ? change : withoutAttempts(change), state),
+      ...withoutRotation(withoutOtherContents(isUpgraded ? change : withoutAttempts(change), state), state),
       ...flags,
       ...slots,
       ...runs,

@@ -26,7 +26,7 @@ import { freshEntries } from "../containers/part.ts";
 import { noteReported, resend, stoppedReport } from "./report.ts";
 import { Tombstones } from "./tombstones.ts";
 import { canOverlap, portNeedsOf, requestOf } from "../../../model/deployment/template.ts";
-import { newerConfigsFor, withEmbeddedConfigs } from "../../../model/storage/config.ts";
+import { withEmbeddedConfigs } from "../../../model/storage/config.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { withOwnConfigs } from "../../../model/storage/own-config.ts";
 import { withCurrentSets } from "../../../model/storage/config-set.ts";
@@ -288,7 +288,7 @@ export class PromiseTable {
     const instance = this.#instances.get(promise);
     if (instance === undefined) return;
     const { terms, reloading: _reloading, ...entry } = instance.entry;
-    const template = withEmbeddedConfigs(terms.template, newerConfigsFor(terms.template, copies));
+    const template = withEmbeddedConfigs(terms.template, copies);
     instance.entry = {
       ...entry,
       terms: { ...terms, template: withCurrentSets(withOwnConfigs(template, ownConfigs), sets) },

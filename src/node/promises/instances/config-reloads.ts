@@ -11,8 +11,10 @@ import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
 import type { Instant } from "../../../core/machine.ts";
 import {
   embeddedConfigOf,
+  isSameCopy,
   newerConfigsFor,
   noSignal,
+  otherConfigsFor,
   reloadedConfigs,
   withEmbeddedConfigs,
 } from "../../../model/storage/config.ts";
@@ -188,14 +190,16 @@ export class Reloads {
     const { runtime, keep } = this.#ports;
     const { id: promise, template } = view.terms;
     const replica = this.#replicaOf(promise);
-    const newer = newerConfigsFor(withEmbeddedConfigs(template, replica.copies), offered.copies);
-    const news = newerConfigsFor(
+    const isStale = isBefore(cohort, replica.sentAt ?? view.cohort);
+    // After a merge, the leader's version can be older than a discarded one that the replica has.
+    const select = isStale ? newerConfigsFor : otherConfigsFor;
+    const newer = select(withEmbeddedConfigs(template, replica.copies), offered.copies);
+    const news = otherConfigsFor(
       template,
       reloadedConfigs(withEmbeddedConfigs(withEmbeddedConfigs(template, replica.copies), newer)),
     );
     replica.copies = news;
     const current = withOwnConfigs(template, replica.ownConfigs);
-    const isStale = isBefore(cohort, replica.sentAt ?? view.cohort);
     if (!isStale) replica.sentAt = cohort;
     const changed = changedOwnConfigs(current, offered.ownConfigs).map(({ name }) => name);
     const reloading = [...new Set([...(view.reloading ?? []), ...changed])];
@@ -233,7 +237,7 @@ export class Reloads {
     const { copies: configs, ownConfigs, runs } = this.#replicaOf(view.terms.id);
     const run = runs.get(container.name)?.id === id ? runs.get(container.name) : undefined;
     const { startedAt = -Infinity, taken = [], signals = new Set<string>() } = run ?? {};
-    const fresh = configs.filter(({ name, setMs }) => embeddedConfigOf(taken, name)?.setMs !== setMs);
+    const fresh = configs.filter((config) => !isSameCopy(embeddedConfigOf(taken, config.name), config));
     const inFiles = withOwnConfigs(view.terms.template, run?.takenOwn);
     // The previous agent may have written any content to these files.
     const interrupted =
