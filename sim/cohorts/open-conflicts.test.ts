@@ -7,7 +7,7 @@ import { findingsOf, type Finding } from "../../src/addons/notify/findings.ts";
 import { FleetState } from "../../src/addons/notify/fleet-state.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { watchFleet } from "../../src/client/streams/watch-fleet.ts";
-import { formatProblem } from "../../src/format/deployment-status.ts";
+import { formatProblem, formatStatus } from "../../src/format/deployment-status.ts";
 import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { problemsOf } from "../../src/model/problems/diagnosis.ts";
@@ -90,9 +90,13 @@ test("a conflict outlasts restarts, a recovery and a program's requests, until a
     const { world } = fleet;
     await scaleBothSides(fleet);
     const expected = [
-      "problem: conflict: the deployment was also changed to 4 replicas of web on other machines, and that change was discarded / muster scale web -n default 4; or apply the current spec again to keep it",
+      "conflict: the deployment was also changed to 4 replicas of web on other machines, and that change was discarded / muster scale web -n default 4; or apply the current spec again to keep it",
     ];
     expect(await shown(fleet)).toEqual(expected);
+    const view = defined(await fleet.view(), "a view");
+    expect(formatStatus(view, problemsOf(view, { nowMs: world.clock.wallMs() }))).toContain(
+      "; muster scale web -n default 4; or",
+    );
     expect(warnedMachines(fleet)).toEqual([]);
 
     for (const node of world.nodes) world.powerOff(node);

@@ -15,7 +15,7 @@ const containers: Readonly<Record<string, Partial<ContainerTemplate>>> = {
   reloaded: { files: [{ path: "/conf", mode: 0o644, from: "conf", reload: "SIGHUP" }] },
 };
 
-function valuesIn(world: World): readonly string[] {
+function valuesIn(world: World): readonly (string | undefined)[] {
   return world.nodes
     .flatMap(({ machine }) => machine.all())
     .filter(({ status }) => status.phase === "running")

@@ -84,6 +84,15 @@ async function confirmOff(node: SimulatedNode): Promise<void> {
   expect(await world.settle(agentOf(node).fleet.confirmOff(), 20_000)).toMatchObject({ ok: true });
 }
 
+test("a minority shows no wait for an attempt that it runs itself", async () => {
+  await boot(3);
+  const node = await start(5 * minuteMs);
+  cutOff(node);
+  await world.run(40_000);
+  expect(agentOf(node).cohorts()).toMatchObject([{ isLeader: true }]);
+  expect(await waitSeenBy(node)).toBeUndefined();
+});
+
 test.each([
   ["3 s", 3_000, 60_000, {}],
   ["a recovery", 40_000, 90_000, {}],

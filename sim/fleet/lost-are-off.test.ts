@@ -75,6 +75,26 @@ test("a machine that missed a return never applies its old confirmation to the n
   expect(await confirm(1)).toEqual(namesAt(2));
 });
 
+test("a restart ends a confirmation that was not stored, and a member supplies an end that was not", async () => {
+  await boot(3);
+  const restart = async (): Promise<void> => {
+    world.killAgent(at(0));
+    at(0).disk.isFull = false;
+    await world.startAgent(at(0));
+    expect(await world.until(() => seenBy(0).off.length > 0, 20_000)).toBe(false);
+  };
+  powerOff(1, 2);
+  at(0).disk.isFull = true;
+  expect(await confirm(0)).toEqual(namesAt(1, 2));
+  await restart();
+
+  await confirm(0);
+  at(0).disk.isFull = true;
+  await world.startAgent(at(1));
+  expect(await world.until(() => seenBy(0).off.length === 0, 20_000)).toBe(true);
+  await restart();
+});
+
 test("machines that the member list has dropped still count, and can be confirmed", async () => {
   await boot(3);
   powerOff(1, 2);

@@ -133,7 +133,7 @@ test.each([0, 1_500, 4_000])("a change %d ms after a cut is refused within two s
   const outcomes = await process.settle(Promise.all(writes.map(outcomeOf<unknown>)), 2_000);
   for (const outcome of outcomes)
     expect(outcome).toMatchObject({
-      error: { code: "no-quorum", next: expect.stringContaining("/v1/nodes/off") },
+      error: { code: "no-quorum", next: expect.stringContaining("can run twice") },
     });
 });
 
@@ -160,7 +160,7 @@ test("an operator's confirmation covers all later commands, until a machine retu
   for (const node of [1, 2]) world.powerOff(world.node(node));
   await process.run(8_000);
   expect((await muster(3, "scale web 1", editor)).errors).toContain("ask an operator");
-  expect((await muster(3, "scale web 1 --lost-are-off", editor)).errors).toContain("operator");
+  expect((await muster(3, "scale web 1 --lost-are-off", editor)).errors).toContain("ask an operator to run");
   await expectRefusal(3, "scale web 1");
   expect(await must(3, "scale web 1 --lost-are-off")).toContain(`returns: ${names}\n`);
   expect(await must(3, release("two"), editor)).not.toContain("may conflict");

@@ -1,5 +1,6 @@
 /** The global flag `--lost-are-off`, which confirms that the lost machines are off before the command runs. */
 import type { OffView } from "../api/fleet.ts";
+import type { MusterClient } from "../client/muster-client.ts";
 import { hasCode, ProblemError } from "../model/problems/problem.ts";
 import { withoutControlChars } from "../model/sanitize.ts";
 import { shortList } from "../model/short-list.ts";
@@ -20,7 +21,7 @@ export function prepareConfirmation(program: Program, context: CliContext): void
         "omit the flag, or first run muster recover --lost-are-off",
       );
     try {
-      for (const line of linesOf(await connect(flags, context).confirmOff()))
+      for (const line of linesOf(await confirmOff(connect(flags, context))))
         await context.console.writeError(withoutControlChars(`note: ${line}\n`));
     } catch (error) {
       // An editor may still vouch for the voters of one store, and an older agent refuses no change.
@@ -28,6 +29,20 @@ export function prepareConfirmation(program: Program, context: CliContext): void
       if (!isForOneStore && !(error instanceof ProblemError && error.problem.isUnknownRoute)) throw error;
     }
   });
+}
+
+/** A caller without the operator role needs one confirmation, not that role. */
+export async function confirmOff(client: MusterClient): Promise<OffView> {
+  try {
+    return await client.confirmOff();
+  } catch (error) {
+    if (!hasCode(error, "forbidden")) throw error;
+    throw new ProblemError({
+      code: "forbidden",
+      message: "only an operator can confirm that the lost machines are off",
+      next: "ask an operator to run muster recover --lost-are-off, then continue without the flag",
+    });
+  }
 }
 
 export function formatOff(view: OffView): string {

@@ -50,7 +50,7 @@ export function createRoot(env: CliContext["env"]) {
     )
     .option(
       "--lost-are-off",
-      "first confirm that the lost machines are powered off, so that the rest accept changes",
+      "first confirm that the lost machines are powered off, so that the rest accept changes; if one still runs, exclusive deployments and jobs can run twice, and writes can be lost",
     )
     .hook("preAction", (root, { parent }) => {
       const { namespace } = root.opts();

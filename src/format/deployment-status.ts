@@ -110,6 +110,15 @@ export function details(
   return [...groups.values()].flatMap((group) => summary(group, format));
 }
 
+/** A conflict is a reported problem of no replica. */
+export function isConflict(symptom: Symptom): boolean {
+  return symptom.kind === "reported" && symptom.replicas.length === 0 && /^conflict(-\d+)?$/.test(symptom.id);
+}
+
+function labelOf(symptom: Symptom): string {
+  return isConflict(symptom) ? "conflict" : "problem";
+}
+
 /** Returns key-value rows: each problem, followed by its hint. */
 export function problemFacts(key: Key, problems: readonly DeploymentProblem[]): readonly [string, string][] {
   // A reported problem needs no prefix here, because the row has the label "problem".
@@ -118,7 +127,7 @@ export function problemFacts(key: Key, problems: readonly DeploymentProblem[]): 
   return details(problems, format).flatMap(({ problem, what }): [string, string][] => {
     if (problem.needs === "time") return [["in progress", what]];
     const { next } = formatProblem(key, problem);
-    const row: [string, string] = ["problem", what];
+    const row: [string, string] = [labelOf(problem), what];
     return next === "" ? [row] : [row, ["next", next]];
   });
 }
@@ -145,7 +154,7 @@ export function formatStatus(
   if (first?.kind === "no-steward") {
     const formatLastKnown = (one: Symptom): string =>
       one.kind === "lost" ? formatLoss(view.name, one) : format(one, view.name);
-    return `${formatSymptom(first)}; last known: ${rest.length === 0 ? "healthy" : formatStatus(view, rest, nowMs, formatLastKnown)}`;
+    return `${formatSymptom(first)}; last known: ${rest.length === 0 && view.job === undefined ? "healthy" : formatStatus(view, rest, nowMs, formatLastKnown)}`;
   }
   if (view.job !== undefined && first?.kind !== "deleting")
     return (
@@ -180,7 +189,7 @@ function isAboutVersions(problem: DeploymentProblem): boolean {
 }
 
 /**
- * Formats problems without hints. Problems with data keep their hint, because the fix is hard to guess.
+ * Formats problems without hints. Conflicts and problems with data keep their hint, because the fix is hard to guess.
  */
 export function formatBriefProblems(
   key: Key,
@@ -188,7 +197,9 @@ export function formatBriefProblems(
   format = formatSymptom,
 ): readonly string[] {
   return summary(problems, (one) => format(one, key.name)).map(({ problem, what }) =>
-    "volumes" in problem || "hasNewerData" in problem ? `${what}; ${formatProblem(key, problem).next}` : what,
+    "volumes" in problem || "hasNewerData" in problem || isConflict(problem)
+      ? `${what}; ${formatProblem(key, problem).next}`
+      : what,
   );
 }
 
@@ -226,7 +237,7 @@ export function formatSymptom(symptom: Symptom, subject = ""): string {
     case "one-copy":
       return formatOneCopy(symptom, subject);
     case "reported":
-      return `problem: ${symptom.message}`;
+      return `${labelOf(symptom)}: ${symptom.message}`;
     case "run-failed":
     case "run-missed":
       return `run ${symptom.number} ${symptom.result}${symptom.reason === undefined ? "" : `: ${formatReason(symptom.reason)}`}`;
@@ -462,7 +473,7 @@ function formatAdvice(deployment: DeploymentName, advice: Advice): string {
     case "resume":
       return `${command} resumes updates`;
     case "recover":
-      return `${formatCommand({ kind: "show-cohort", deployment })} shows which voters are missing; ${command} recovers without them`;
+      return `${formatCommand({ kind: "show-cohort", deployment })} shows which voters are missing; ${command} recovers without them (for an exclusive deployment, they must be powered off)`;
     case "look-at-network":
       return `${command} shows each machine's network status`;
     case "run-doctor":

@@ -7,7 +7,7 @@ import { sanitize } from "../model/sanitize.ts";
 import { shortList } from "../model/short-list.ts";
 import { joined } from "./counting.ts";
 import { formatName } from "./volume-names.ts";
-import { formatPlainSymptom } from "./deployment-status.ts";
+import { formatPlainSymptom, isConflict } from "./deployment-status.ts";
 
 /** Returns a label such as `down` or `serving, at risk`. */
 export function formatSeverity({ severity, serving }: Health): string {
@@ -56,6 +56,7 @@ function formatFault({ view, problems, health }: RatedDeployment): string {
   if (kinds.has("one-copy")) return "has only one current copy";
   const [worst] = problems;
   if (worst === undefined) return "has a problem";
+  if (isConflict(worst)) return "has a conflict";
   const symptom = worst.kind === "reported" ? worst.message : formatPlainSymptom(worst, view.name);
   // The deployment's own status has the details and the advice.
   return `has a problem: ${sanitize(symptom).split("; ")[0]}`;

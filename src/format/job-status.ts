@@ -55,8 +55,13 @@ export function formatJobStatus(job: JobView, nowMs: number): readonly string[] 
       ? lastResult
       : []),
     ...(waiting === undefined ? [] : [`run ${waiting.number} is waiting`]),
-    ...(nextDueMs === undefined ? [] : [`next in ${formatAge(nextDueMs - nowMs)}`]),
+    ...(nextDueMs === undefined ? [] : [`next ${formatUntilDue(nextDueMs, nowMs)}`]),
   ];
+}
+
+/** Returns `in 3h` or `overdue by 2m`. A run that is a few seconds late is about to start. */
+export function formatUntilDue(dueMs: number, nowMs: number): string {
+  return nowMs - dueMs > 5_000 ? `overdue by ${formatAge(nowMs - dueMs)}` : `in ${formatAge(dueMs - nowMs)}`;
 }
 
 /** Says what a job or a run-once replica waits for, and how to end the wait. */

@@ -1,5 +1,6 @@
 /** The texts of resource warnings. */
 import { manualCommand } from "../model/problems/advice-text.ts";
+import { configStoreName } from "../model/storage/config.ts";
 import { objectNameOf } from "../model/cohort/conflict.ts";
 import type { ResourceSymptom } from "../model/problems/deployment-problem.ts";
 import type { CgroupFeature } from "../model/usage/cgroup-features.ts";
@@ -58,7 +59,7 @@ export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceW
     case "discarded-change":
       return {
         brief: "conflict",
-        what: `${nodeName} reports a conflict: a change of ${subject ?? "a document, a store or a deployment"} was discarded`,
+        what: `${nodeName} reports a conflict: a change of ${formatDiscarded(subject)} was discarded`,
         next: `repeat the change if you need it (the agent's log there has details); then an operator runs muster nodes --dismiss-conflict ${subject === undefined ? "NAMESPACE/NAME" : shellWord(objectNameOf(subject))}`,
       };
     case "packet-loss":
@@ -121,4 +122,9 @@ export function formatResourceSymptom(symptom: ResourceSymptom, subject: string)
     return `throttled by its CPU limit (${symptom.container === undefined ? "" : `${symptom.container} of `}${replica})`;
   const state = symptom.resource === "inodes" ? "nearly out of inodes" : "nearly full";
   return `${symptom.isNodeDisk ? "the disk of " : ""}volume ${symptom.volume} is ${state} (${replica})`;
+}
+
+function formatDiscarded(subject = "a document, a store or a deployment"): string {
+  const [, namespace, store] = /^the store (.+)\/(.+)$/.exec(subject) ?? [];
+  return store === configStoreName ? `the secrets or configs of the namespace ${namespace}` : subject;
 }

@@ -21,5 +21,5 @@ test.skipIf(!hasPrograms("the web dashboard", ["chromium"]))("the start page sho
   const server = stack.use(Bun.spawn(command, { stdio: ["pipe", "pipe", "pipe"] }));
   const browser = stack.adopt(await Browser.start(), (one) => one.close());
   const page = await browser.open(await linkOf(server));
-  expect(await page.locator("main", { hasText: "conflict" }).innerText()).toMatch(/conflict: .*4 replicas/);
+  expect(await page.locator("main", { hasText: "conflict" }).innerText()).toMatch(/Conflict: .*4 replicas/);
 });

@@ -1,6 +1,6 @@
 import type { CliContext } from "../terminal/console.ts";
 import { connect, show, type Program } from "../root.ts";
-import { formatOff } from "../lost-are-off.ts";
+import { confirmOff, formatOff } from "../lost-are-off.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
@@ -37,7 +37,7 @@ export function registerRecover(program: Program, context: CliContext): void {
             "missing required argument 'name'",
             "name a deployment, or confirm with --lost-are-off that the lost machines are powered off",
           );
-        return show(context, flags, await client.confirmOff(), formatOff);
+        return show(context, flags, await confirmOff(client), formatOff);
       }
       const { key, response } = await onDeploymentOrVolume(
         client,

@@ -9,9 +9,9 @@ import { workloadOf } from "../../model/deployment/workload.ts";
 import { listedNamespace } from "./folder-project.ts";
 import { refuseEditedJob, viewInProject } from "./project-edits.ts";
 import { noteUnknown } from "./status/incomplete-list-note.ts";
-import { formatAge, formatRunTime } from "../../format/duration.ts";
+import { formatRunTime } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { formatDueTime, formatRunResult, formatRunWait } from "../../format/job-status.ts";
+import { formatDueTime, formatRunResult, formatRunWait, formatUntilDue } from "../../format/job-status.ts";
 import { runFailure } from "../../client/waiting/job-progress.ts";
 import { waitUntilOver } from "../../client/waiting/run-wait.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
@@ -110,7 +110,7 @@ function formatRuns({ runs, nextDueMs }: RunsView, zone: string): string {
     runs.map((run) => cellsOf(run, zone)),
   );
   if (nextDueMs === undefined) return table;
-  return `${table}next: ${formatDueTime(nextDueMs, zone)}, in ${formatAge(nextDueMs - Date.now())}\n`;
+  return `${table}next: ${formatDueTime(nextDueMs, zone)}, ${formatUntilDue(nextDueMs, Date.now())}\n`;
 }
 
 function formatJobs(jobs: readonly DeploymentView[]): string {

@@ -291,6 +291,13 @@ test("a cohort with one voter in a larger fleet gets a note about that voter's l
   expect(notes).toEqual(["one voter of 3 nodes so far: losing a stops changes for some seconds"]);
 });
 
+test("the last node of a larger fleet is not called a fleet of one", () => {
+  const notes = (lost: Partial<Situation>) =>
+    toleranceNotes(letters("a"), fleetIn({ alive: "a", voters: "a", ...lost }), {});
+  expect(notes({ dead: "bc" })).toEqual(["only one node responds: no further loss is tolerated"]);
+  expect(notes({ left: "bc" })).toEqual(["one node: no loss is tolerated"]);
+});
+
 describe("a drained node", () => {
   const learner = (node: string) => ({ learners: node, caughtUp: node });
   test.each<[string, Situation, string | undefined]>([

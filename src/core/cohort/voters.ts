@@ -226,7 +226,13 @@ export function toleranceNotes(
   // The remaining nodes recover the cohort after quorum loss, unless the deployment is exclusive.
   const howLong = guarantee === "exclusive" ? "until it is back" : "for some seconds";
   const nodeCount = fleet.alive.size + fleet.suspect.size;
-  if (nodeCount === 1) return ["one node: no loss is tolerated"];
+  const hasLost = fleet.dead
+    .values()
+    .some(({ hasLeft, isForgotten }) => hasLeft !== true && isForgotten !== true);
+  if (nodeCount === 1)
+    return [
+      hasLost ? "only one node responds: no further loss is tolerated" : "one node: no loss is tolerated",
+    ];
   const [only] = voters;
   if (voters.length === 1 && only !== undefined) {
     const name = nodeName(fleet, only);

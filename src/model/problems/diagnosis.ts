@@ -241,7 +241,7 @@ function closedHostProblems(view: Diagnosed, nowMs: number): readonly Deployment
 function conflictProblems({ conflicts = [] }: Diagnosed): readonly DeploymentProblem[] {
   return conflicts.map(({ atMs, cause, helps }, at) => {
     const id = at === 0 ? "conflict" : `conflict-${at + 1}`;
-    const message = `conflict: ${showCause(parseExit(cause))}`;
+    const message = showCause(parseExit(cause));
     const symptom = { kind: "reported", id, message, sinceMs: atMs, replicas: [] } as const;
     const text = `${helps.length > 0 ? "or " : ""}apply the current spec again to keep it`;
     return problem(symptom, "attention", ...helps, { kind: "follow-program", text });

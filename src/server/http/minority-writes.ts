@@ -148,12 +148,12 @@ function withConflictNote<Result>(result: Result, reach: ReachView): Result {
 
 function minorityProblem(reach: ReachView, caller: Caller): Problem {
   const confirm = hasRole(caller, "operator")
-    ? "add --lost-are-off to the command, or run muster recover --lost-are-off (POST /v1/nodes/off)"
+    ? "add --lost-are-off to the command, or run muster recover --lost-are-off"
     : "ask an operator to run muster recover --lost-are-off";
   return {
     code: "no-quorum",
     message: causeText("in-minority", { size: String(reach.size), nodes: namesOf(reach) }),
-    next: `use one of the other machines; if they are all powered off, ${confirm}`,
+    next: `use one of the other machines; if they are all powered off, ${confirm} (if one still runs, exclusive deployments and jobs can run twice, and writes can be lost)`,
   };
 }
 

@@ -1,6 +1,6 @@
 /** The view model of a job, shared by both dashboards. All texts are sanitized. */
 import { formatAge } from "../../../format/duration.ts";
-import { formatRunResult } from "../../../format/job-status.ts";
+import { formatRunResult, formatUntilDue } from "../../../format/job-status.ts";
 import { hasFailed } from "../../../model/jobs/job-problems.ts";
 import type { JobView, RunView } from "../../../model/jobs/job.ts";
 import { sanitize } from "../../../model/sanitize.ts";
@@ -33,7 +33,7 @@ export function jobRow(job: JobView, nowMs: number): JobRow {
   return {
     state: stateOf(job),
     schedule: schedule === undefined ? undefined : sanitize(`${schedule} (${timeZone})`),
-    next: nextDueMs === undefined ? undefined : `in ${formatAge(nextDueMs - nowMs)}`,
+    next: nextDueMs === undefined ? undefined : formatUntilDue(nextDueMs, nowMs),
     runs: runs.toSorted((a, b) => b.number - a.number).map((run) => runRow(run, nowMs)),
   };
 }

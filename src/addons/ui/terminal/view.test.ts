@@ -371,7 +371,7 @@ test("a conflict is shown as a problem of its deployment, with the command that 
   const cause = causeText("change-discarded", { change: formatSpecChange(specOf(4)) });
   const conflicts = [{ atMs: 1, cause, helps: [{ kind: "apply", deployment: "default/web" }] }] as const;
   const harness = new Harness([...three, deployment("web", ["n1"], {}, { conflicts })]);
-  expect(harness.text).toMatch(/! problem: conflict: [^]*4 replicas[^]*→ .*muster apply/);
+  expect(harness.text).toMatch(/! conflict: [^]*4 replicas[^]*→ .*muster apply/);
 });
 
 test("a replica that ended without an exit code is shown as failed", () => {

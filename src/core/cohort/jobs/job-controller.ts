@@ -66,7 +66,15 @@ export class JobController {
     const foreign = activeRuns(job).flatMap(({ number, tasks }) =>
       this.guard.isOwnRun(number) ? [] : tasks,
     );
-    this.#hasWork = foreign.length > 0 || (job.plan !== undefined && state.spec.job?.paused !== true);
+    const dueInMs =
+      (state.spec.job?.paused === true ? Infinity : (job.plan?.nextMs ?? Infinity)) - step.wallMs;
+    if (this.guard.isHolding && dueInMs > 0 && dueInMs < Infinity)
+      this.#deadline = step.now + Math.ceil(dueInMs);
+    const isDelayed = (id: PromiseId | undefined): boolean => {
+      const promise = id === undefined ? undefined : state.promises.get(id);
+      return promise === undefined || step.isLost(promise.node);
+    };
+    this.#hasWork = dueInMs <= 0 || foreign.some(({ promise }) => isDelayed(promise));
     this.#breakLost(step, leases, new Set(foreign.flatMap(({ promise }) => promise ?? [])));
     const ready = pausesRun(state.spec.job) ? [] : this.#tasksToStart(step, job);
     // The scheduler places one template at a time. The newest comes first, because it may correct the others.

@@ -25,7 +25,7 @@ import { commonVersion, withMerged, type HeldInstance } from "../../../model/coh
 import { dropUpdate } from "../versions/held-update.ts";
 import { isAutoscaled, formatScale } from "../../../model/deployment/autoscaling.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
-import { formatSpecChange, openConflict } from "./conflicts.ts";
+import { formatSpecChange, openConflict, templateDifferences } from "./conflicts.ts";
 import { isReplicatedSlot } from "../storage/forget-copies.ts";
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
@@ -172,7 +172,10 @@ function noteConflict(
     .join(" && ");
   const cause = causeText("change-conflicts", { change, where, conflict, commands });
   note(draft, { kind: "conflict", node, cause, helps });
-  if (opensConflict) openConflict(draft, { cause: causeText("change-discarded", { change }), helps });
+  if (!opensConflict) return;
+  const settings = [...templateDifferences(draft, discarded), ...context.settings];
+  const lost = formatChange(discarded, { ...context, settings });
+  openConflict(draft, { cause: causeText("change-discarded", { change: lost }), helps });
 }
 
 function formatChange({ spec, isDeleted }: OtherDeclaration, { settings }: MergeContext): Cause {

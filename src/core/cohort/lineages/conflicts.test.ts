@@ -98,6 +98,16 @@ test("a conflict is in snapshots, and only a user's accepted request ends it", (
   expect(scaled(open, 2).conflicts).toBeUndefined();
 });
 
+test("a conflict names the variables that differ, without their values", () => {
+  const withMode = (state: CohortState, MODE: string): CohortState => {
+    const spec = { ...specOf(1), template: singleContainer({ image: "web", env: { MODE, SAME: "1" } }) };
+    return request(state, { kind: "declare", spec, templateHash: MODE, createOnly: false });
+  };
+  const before = created();
+  const { conflicts } = merged(withMode(before, "kept"), withMode(recovered(before), "lost"));
+  expect(conflicts?.[0]?.cause).toContain("1 replica of web, with a different env (MODE) on other machines");
+});
+
 test("the winner's earlier change stays, unless it has elected a leader since", () => {
   const before = created();
   const [winner, loser] = [scaled(before, 2), scaled(recovered(before), 4)];

@@ -4,6 +4,8 @@ import type { Conflict, LostChange } from "../../../model/cohort/conflict.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { formatImages } from "../../../model/deployment/template.ts";
+import { shortList } from "../../../model/short-list.ts";
+import { containersOf } from "../../../model/storage/config.ts";
 import { note, type Draft } from "../log/draft.ts";
 import type { CohortState } from "../state.ts";
 
@@ -17,6 +19,24 @@ export function formatSpecChange(spec: DeploymentSpec, settings: readonly string
     replicas: spec.replicas === 1 ? "replica" : "replicas",
     spec: [formatImages(spec.template), ...settings].join(", "),
   });
+}
+
+/** Names what else distinguishes a discarded template with the same images. Never contains a variable's value. */
+export function templateDifferences(
+  kept: Draft,
+  { spec, templateHash }: Pick<Draft, "spec" | "templateHash">,
+): readonly string[] {
+  const [own, other] = [kept.spec.template, spec.template];
+  if (baseHash(templateHash) === baseHash(kept.templateHash) || formatImages(own) !== formatImages(other))
+    return [];
+  const variables = containersOf(other).flatMap(({ name, env }) => {
+    const ownEnv = containersOf(own).find((one) => one.name === name)?.env ?? {};
+    return Object.keys({ ...env, ...ownEnv }).filter(
+      (key) => JSON.stringify(env[key]) !== JSON.stringify(ownEnv[key]),
+    );
+  });
+  const names = shortList([...new Set(variables)].sort(), 3).slice(0, 200);
+  return [variables.length === 0 ? "with other replica settings" : `with a different env (${names})`];
 }
 
 /** Opens a conflict for the event that the caller has just added. */

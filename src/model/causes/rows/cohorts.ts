@@ -279,7 +279,7 @@ export const cohortRows = {
   },
   merged: {
     stored: "this cohort holds: other machines knew another one, or more than most of its voters remember",
-    shown: "this cohort's state wins over a different or newer state on other machines",
+    shown: "kept this state instead of a different one on other machines",
   },
   "change-adopted": {
     stored: "it was {change:cause} {where:otherLineage}",
