@@ -9,7 +9,7 @@ import { settingsOf } from "../../addons/machines/machines.ts";
 import { redactedOutput } from "../../addons/machines/redact.ts";
 import { portsOf } from "../../addons/machines/run.ts";
 
-const node = await createMemoryNode();
+const node = await createMemoryNode({ images: ["registry.example.com/ops/hcloud:1"] });
 afterAll(() => node.close());
 const client = new MusterClient(node.socketPath);
 const self = { namespace: "muster", name: "machines" };

@@ -21,7 +21,7 @@ import { redacted } from "./redact.ts";
 import { withLock } from "../../client/locks/with-lock.ts";
 import { watchFleet } from "../../client/streams/watch-fleet.ts";
 
-const node = await createMemoryNode();
+const node = await createMemoryNode({ images: ["nginx"] });
 const root = userAt(node, rootCaller);
 const viewer = userAt(node, { name: "ann", role: "viewer", namespaces: ["shop"] });
 const editor = userAt(node, { name: "bob", role: "editor", namespaces: ["shop"] });

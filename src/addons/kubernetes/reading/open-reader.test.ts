@@ -159,6 +159,7 @@ test("reads and watches continue with two of three machines off", async () => {
   expect(await one.list("Event")).toContain("Recovered");
   for (const kind of ["Secret", "Deployment", "Pod"])
     expect(await one.reader.refresh({ kind, namespace, name: "absent-0" })).toBeUndefined();
+  await one.writer.confirmOff();
   await one.putSecret("b", "second");
   await waitFor("the new Secret arrives", () => secrets.includes("ADDED b"));
   expect([...secrets, ...deployments].join()).not.toContain("DELETED");

@@ -239,6 +239,7 @@ describe("page requests", () => {
     await ask("past", { ...web, scope: "node" });
     expect(agent.asked).toEqual([
       "PUT /v1/deployments/shop/web/scale",
+      "GET /v1/deployments/shop/web",
       "POST /v1/deployments/shop/web/restart?replica=1",
       "GET /v1/usage/past?scope=fleet&namespace=shop&name=web",
     ]);
