@@ -119,3 +119,7 @@ test("an undo after an automatic rollback says that the rollback has happened", 
   await apply("entrypoint: [/crash-after, '10']");
   expect((await run("rollout undo web")).text).toContain("was already rolled back");
 });
+test("--atomic undoes a first version that crashes after it has passed its probes", async () => {
+  const { code, text } = await project().apply(crashesAfterProbe, "--atomic");
+  expect([code, text]).toEqual([1, expect.stringContaining("the release was undone")]);
+});

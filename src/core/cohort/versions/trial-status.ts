@@ -44,7 +44,12 @@ export class TrialStatus {
     this.#observations = observationsOf(state, this.#observations, now);
     this.#isFirstProven ??= slotsThatRan(state.history, wallMs).size > 0;
     if (isStopped(state.spec) || !(this.isOnFirstTrial(state) || this.isUntried(state))) return;
-    const ends = rolledOutReplicas(step)?.map((one) => this.#endOf(state, one, this.#observations));
+    // Like an update, a first version stays under way for the trial's full length, even if its probes have passed.
+    const leastMs = state.rollout === undefined ? trialMsOf(state.spec, this.#trialMs, true) : 0;
+    const ends = rolledOutReplicas(step)?.flatMap((one) => [
+      this.#endOf(state, one, this.#observations),
+      (this.#observations.get(one.id)?.since ?? now) + leastMs,
+    ]);
     const endAt = Math.max(now, ...(ends ?? [Infinity]));
     if (endAt > now) this.#deadline = endAt < Infinity ? endAt : undefined;
     else if (state.rollout === undefined) this.#isFirstProven = true;
