@@ -161,3 +161,35 @@ test("the open ports of a running version are logged once all nodes have protoco
   await restartAs(protocolVersions);
   expect(logged()[0]).toEqual([{ templateHash: (await inspect()).templateHash, ports: [80] }]);
 });
+
+const routesTo = (port: number, other = 9_000): Partial<DeploymentSpec> => ({
+  programs: {
+    "muster/entrance": [
+      { host: "example.org", port },
+      { host: "other.example.org", port: other },
+    ],
+  },
+  aliasMaps: [{ name: "api", ports: [{ port: 80, target: port, protocol: "tcp" }] }],
+});
+
+test("a rollback restores the ports of hosts and aliases", async () => {
+  await boot();
+  await release([], [8_080, 9_000], routesTo(8_080));
+  await release([], [], routesTo(80, 80));
+  await world.run(80_000);
+  const { spec, rollout } = await inspect();
+  expect(rollout?.failure?.version).toBe(2);
+  expect(spec).toMatchObject(routesTo(8_080));
+});
+
+test.each([
+  ["restores the ports of hosts and aliases", [8_080], 8_080],
+  ["also restores them if the sockets are not visible", [], 8_080],
+  ["keeps a corrected port", [80], 80],
+])("an undo %s", async (_, open, expected) => {
+  await boot();
+  await release([], open, routesTo(8_080));
+  await release([], [80], routesTo(80));
+  await resultOf(agent().deployments.steer(key, { kind: "undo" }, { requestId: "undo" }));
+  expect((await inspect()).spec).toMatchObject(routesTo(expected));
+});

@@ -41,6 +41,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
 import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
 import { isHashTaken, takeConfigs, withKeptConfigs } from "../versions/embedded-configs.ts";
+import { withFormerRoutes } from "../versions/port-routes.ts";
 import { undoTarget } from "../versions/undo.ts";
 import { applyStorage } from "../storage/slot-storage.ts";
 import {
@@ -447,7 +448,8 @@ function undo(
   // keep the hashes distinct.
   if (dropUpdate(draft, why) && keepsCopies === true) draft.specVersion += 1;
   const { template, templateHash } = undoTarget(draft, former.value, keepsCopies === true);
-  const response = applySpec(draft, rolledBack(draft, template, flags), templateHash, {
+  const restored = withFormerRoutes(draft, rolledBack(draft, template, flags), former.value.templateHash);
+  const response = applySpec(draft, restored, templateHash, {
     resumes: true,
     describe: (fields) => causeText("rollback", { ...fields, version: former.value.version }),
   });

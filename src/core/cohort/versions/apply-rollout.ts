@@ -14,6 +14,7 @@ import { isServing, type CohortState } from "../state.ts";
 import { hasFailed } from "../../../model/jobs/job-problems.ts";
 import { runOfTemplate } from "../jobs/progress.ts";
 import { lastThatRan, mayFail, type FormerVersion } from "./versions.ts";
+import { withFormerRoutes } from "./port-routes.ts";
 import { templateToReturnTo } from "./embedded-configs.ts";
 import { rolledBack, conflictProblem } from "../storage/spec-rules.ts";
 
@@ -43,7 +44,8 @@ export function applyFailed(
     return;
   }
   const template = templateToReturnTo(draft, back, causeText("config-failed", { cause }));
-  changeSpec(draft, rolledBack(draft, template, flags), back.templateHash, { failure });
+  const restored = withFormerRoutes(draft, rolledBack(draft, template, flags), back.templateHash);
+  changeSpec(draft, restored, back.templateHash, { failure });
   note(draft, {
     kind: "failed",
     cause: causeText("version-rolled-back", { version: failed, former: formatVersion(back), cause }),

@@ -5,6 +5,7 @@ import { outdatedNodeNames } from "../fleet.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 import type { Draft } from "../log/draft.ts";
 import { isRunning, type CohortState, type VersionPorts } from "../state.ts";
+import { namedRoutes } from "./port-routes.ts";
 
 export function openPortsOf({ openPorts }: CohortState, hash: string): readonly number[] {
   return openPorts?.find(({ templateHash }) => templateHash === hash)?.ports ?? [];
@@ -35,7 +36,10 @@ export class OpenPorts {
       if (lists.includes(undefined)) continue;
       const ports = (lists[0] ?? []).filter((port) => lists.every((list) => list?.includes(port)));
       const known = openPortsOf(state, templateHash);
-      if (ports.length !== known.length || ports.some((port) => !known.includes(port)))
+      // `keepRoutes` needs an entry, even if the version's sockets are not visible.
+      const isListed = state.openPorts?.some((one) => one.templateHash === templateHash) === true;
+      const needsEntry = !isListed && namedRoutes(state.spec).length > 0;
+      if (needsEntry || ports.length !== known.length || ports.some((port) => !known.includes(port)))
         return outdatedNodeNames(fleet, 7).length > 0 ? undefined : { templateHash, ports };
     }
     return undefined;

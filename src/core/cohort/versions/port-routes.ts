@@ -1,7 +1,7 @@
 /** The routes by which clients reach a container port: published ports, the ports of aliases, and ingress hosts. */
 import { anyPort, type DeploymentSpec, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
-import { hostPortsOf } from "../../../model/ingress/host-ports.ts";
+import { hostPortsOf, withHostPorts } from "../../../model/ingress/host-ports.ts";
 import type { Draft } from "../log/draft.ts";
 import type { CohortState, PortRoute } from "../state.ts";
 
@@ -12,7 +12,7 @@ function publishedRoutes(template: ReplicaTemplate): readonly PortRoute[] {
   });
 }
 
-function namedRoutes(spec: DeploymentSpec): readonly PortRoute[] {
+export function namedRoutes(spec: DeploymentSpec): readonly PortRoute[] {
   const aliases = (spec.aliasMaps ?? []).flatMap(({ name, ports = [] }) =>
     ports.map(({ port, target, protocol }) => ({ name: `${name}:${port}`, port: target, protocol })),
   );
@@ -40,4 +40,32 @@ export function keepRoutes(draft: Draft): void {
   draft.openPorts = draft.openPorts?.map((one) =>
     one.templateHash === draft.templateHash ? { ...one, routes: namedRoutes(draft.spec) } : one,
   );
+}
+
+/** Returns the spec with each alias port and host leading to the port that `portOf` returns for it. */
+export function withRoutePorts(spec: DeploymentSpec, portOf: (route: PortRoute) => number): DeploymentSpec {
+  const aliasMaps = spec.aliasMaps?.map((alias) => {
+    const ports = alias.ports?.map((one) => ({
+      ...one,
+      target: portOf({ name: `${alias.name}:${one.port}`, port: one.target, protocol: one.protocol }),
+    }));
+    return { ...alias, ...(ports && { ports }) };
+  });
+  return {
+    ...withHostPorts(spec, (host) => portOf({ ...host, protocol: "tcp" })),
+    ...(aliasMaps && { aliasMaps }),
+  };
+}
+
+/**
+ * Returns the spec with the ports to which its aliases and hosts led in a version that is being restored. A port that
+ * has been corrected since then stays. Like `keepRoutes`, this needs no entry flag.
+ */
+export function withFormerRoutes({ openPorts }: Draft, spec: DeploymentSpec, hash: string): DeploymentSpec {
+  const { routes, ports = [] } = openPorts?.find(({ templateHash }) => templateHash === hash) ?? {};
+  if (routes === undefined) return spec;
+  return withRoutePorts(spec, ({ name, port, protocol }) => {
+    const old = routes.find((one) => one.name === name && one.protocol === protocol)?.port ?? port;
+    return protocol === "tcp" && ports.includes(port) && !ports.includes(old) ? port : old;
+  });
 }

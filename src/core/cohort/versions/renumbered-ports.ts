@@ -1,11 +1,9 @@
 /** Updates that change a container port's number, so that old and new replicas serve a client on different ports. */
 import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
-import { withHostPorts } from "../../../model/ingress/host-ports.ts";
-import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { openPortsOf } from "./open-ports.ts";
-import { routesSince } from "./port-routes.ts";
+import { routesSince, withRoutePorts } from "./port-routes.ts";
 
 /** The old numbers by the new ones. */
 type Numbers = ReadonlyMap<number, number>;
@@ -64,13 +62,8 @@ function renumbered(spec: DeploymentSpec, numbers: Numbers): DeploymentSpec {
     ...one,
     ports: one.ports.map((port) => ({ ...port, container: old(port.container) })),
   }));
-  const aliasMaps = spec.aliasMaps?.map((alias) => ({
-    ...alias,
-    ...omitUndefined({ ports: alias.ports?.map((port) => ({ ...port, target: old(port.target) })) }),
-  }));
   return {
-    ...withHostPorts(spec, numbers),
-    ...omitUndefined({ aliasMaps }),
+    ...withRoutePorts(spec, ({ port }) => old(port)),
     template: { ...spec.template, containers },
   };
 }
