@@ -14,6 +14,8 @@ import { agent, bootWorld, closeWorld, world } from "../storage/harness.ts";
 const key = keyOf("web");
 const inspect = (): Promise<DeploymentView> => resultOf(agent().deployments.inspect(key));
 const tcp = (container: number): PortSpec => ({ container, protocol: "tcp" });
+/** Marks a port that is bound only to 127.0.0.1. */
+const loopback = (port: number): number => -port;
 /** The ports on which a replica that starts now listens. */
 let listening: readonly number[] = [];
 let spies = new DisposableStack();
@@ -28,7 +30,9 @@ async function boot(): Promise<void> {
   const byEndpoint = new Map<string, readonly number[]>();
   spies.use(
     spyOn(MemoryFabric.prototype, "listeners").mockImplementation(async (id) =>
-      byEndpoint.getOrInsert(id, listening).map((port) => ({ port, protocol: "tcp", families: ["ipv4"] })),
+      byEndpoint
+        .getOrInsert(id, listening)
+        .map((port) => ({ port: Math.abs(port), protocol: "tcp", families: port > 0 ? ["ipv4"] : [] })),
     ),
   );
   spies.use(
@@ -74,7 +78,7 @@ test.each([
   await world.run(90_000);
   const { replicas, rollout } = await inspect();
   expect(replicas.map(({ promise }) => promise)).toEqual(before);
-  expect(rollout?.failure?.cause).toEndWith(`nothing is listening on port ${closed}`);
+  expect(rollout?.failure?.cause).toMatch(RegExp(`nothing is listening on port ${closed}(, only on .+)?$`));
 });
 
 test("with recreate, a version with a closed port is rolled back, also by a new leader", async () => {
@@ -192,4 +196,12 @@ test.each([
   await release([], [80], routesTo(80));
   await resultOf(agent().deployments.steer(key, { kind: "undo" }, { requestId: "undo" }));
   expect((await inspect()).spec).toMatchObject(routesTo(expected));
+});
+
+test("an update's message says where the program listens instead", async () => {
+  await boot();
+  await release([tcp(80)], [80]);
+  await release([tcp(80)], [loopback(80), 8_080]);
+  await world.run(80_000);
+  expect((await inspect()).rollout?.failure?.cause).toEndWith("port 80, only on localhost:80 and port 8080");
 });

@@ -6,7 +6,7 @@
  * The supervisor is level-triggered: after every input, the next steps follow from the whole state, not from
  * the input. docs/internals/protocols/supervisor.md describes the state and the invariants.
  */
-import { addOpenPorts } from "./health/port-wait.ts";
+import { socketsSeen } from "./health/port-wait.ts";
 import { causeText, type Cause } from "../../model/causes/cause.ts";
 import { assert } from "../../model/assert.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -427,7 +427,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   #portsSeen({ promise, ports }: Input<"ports-seen">): void {
     const instance = this.#table.instances.get(promise);
     if (instance === undefined) return;
-    addOpenPorts(instance, ports);
+    socketsSeen(instance, ports);
     instance.needsVisit = true;
   }
 

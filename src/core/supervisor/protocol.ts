@@ -15,7 +15,7 @@ import type { ProblemReport } from "../../model/problems/reported-problems.ts";
 import type { Instant } from "../machine.ts";
 import type { ContainerTemplate, PortSpec, Resources } from "../../model/deployment/spec.ts";
 import { formatSleep } from "../../model/deployment/sleep.ts";
-import type { Uses, SleepInput, SleepStepEffect } from "./sleep/protocol.ts";
+import type { ListeningPort, Uses, SleepInput, SleepStepEffect } from "./sleep/protocol.ts";
 import type { VmStart } from "../../model/runtimes/vm.ts";
 import type { MountEffect, MountInput, MountStepName } from "./mounts/protocol.ts";
 import type { Place } from "../../model/scheduling/place.ts";
@@ -258,7 +258,7 @@ export type SupervisorInput =
       readonly families: readonly AddressFamily[];
     }
   /** The replica's processes listen on these TCP ports. */
-  | { readonly kind: "ports-seen"; readonly promise: PromiseId; readonly ports: readonly number[] }
+  | { readonly kind: "ports-seen"; readonly promise: PromiseId; readonly ports: readonly ListeningPort[] }
   /** The problems that the replica reports about itself have changed or expired. */
   | { readonly kind: "problems-reported"; readonly promise: PromiseId; readonly report: ProblemReport }
   | {

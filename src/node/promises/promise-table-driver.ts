@@ -3,6 +3,7 @@
  * container runtime, the image store and the fabric. The driver knows nothing about cohorts except where to
  * send the replicas' status reports.
  */
+import type { ListeningPort } from "../../core/supervisor/sleep/protocol.ts";
 import { causeText, type Cause } from "../../model/causes/cause.ts";
 import type {
   HeldPromise,
@@ -358,7 +359,7 @@ export class PromiseTableDriver {
     this.#lane.feed({ kind: "families-seen", promise, families });
   }
 
-  portsSeen(promise: PromiseId, ports: readonly number[]): void {
+  portsSeen(promise: PromiseId, ports: readonly ListeningPort[]): void {
     this.#lane.feed({ kind: "ports-seen", promise, ports });
   }
 

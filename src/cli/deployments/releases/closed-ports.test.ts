@@ -40,3 +40,15 @@ test.each(["--wait", "--atomic --prune"])(
     expect(await output("rollout history shop")).toMatch(/failed|undone/);
   },
 );
+
+test("a wait that times out before readyWithin names the closed port", async () => {
+  const patient = (version: number): string => web(version).replace("4s", "1h");
+  await node.muster(`${apply} --wait`, patient(2));
+  node.world.sickness = 1;
+  await node.muster(apply, patient(3));
+  await waitFor("the closed port", async () => (await output("ps")).includes("nothing is listening"));
+  expect(await node.muster(`${apply} --wait --timeout 100ms`, patient(3))).toMatchObject({
+    code: 4,
+    errors: expect.stringMatching(/is still not ready after .*nothing is listening on port 80/),
+  });
+});

@@ -18,6 +18,7 @@ import {
 } from "../promises/instance.ts";
 import type { Part, ProbeRun } from "../containers/part.ts";
 import { isWarm, warmWaitMs } from "../containers/warm-start.ts";
+import type { ListeningPort } from "../sleep/protocol.ts";
 
 /**
  * The port is probed often during the wait. After the timeout, probes continue at a low rate, only to clear
@@ -32,12 +33,26 @@ function waitMsOf({ entry: { terms } }: Instance): number | undefined {
   return terms.template.warm === true ? warmWaitMs : terms.portWaitMs;
 }
 
-export function addOpenPorts(instance: Instance, ports: readonly number[]): void {
+function addOpenPorts(instance: Instance, ports: readonly number[]): void {
   const { openPorts: known = [], terms } = instance.entry;
   // The limit must not drop a required port, or the wait would never end.
   const required = [...known, ...ports].filter((port) => terms.requiredPorts?.includes(port) === true);
   const openPorts = [...new Set([...required, ...known, ...ports])].slice(0, openPortsMax);
   if (openPorts.some((port) => !known.includes(port))) updateEntry(instance, { openPorts });
+}
+
+/** Records the result of a poll. A replica's ports count as open only once the replica is ready. */
+export function socketsSeen(instance: Instance, sockets: readonly ListeningPort[]): void {
+  instance.sockets = sockets;
+  const open = sockets.flatMap(({ port, isLoopback }) => (isLoopback ? [] : port));
+  if (instance.entry.ready) addOpenPorts(instance, open);
+  for (const part of instance.parts)
+    if (
+      part.state.kind === "running" &&
+      part.ending === undefined &&
+      part.probes.some(({ purpose }) => purpose === "port")
+    )
+      updateStatus(instance, part, awaitedPorts(instance, part));
 }
 
 /** Returns the container's required ports that have never been open. An undeclared port is the first container's. */
@@ -68,6 +83,16 @@ function probeAfter(failures: number, ports: readonly number[], periodMs: number
 
 function formatPorts(ports: readonly number[]): string {
   return `${ports.slice(0, listedPortsMax).join(" or ")}${ports.length > listedPortsMax ? " or another" : ""}`;
+}
+
+/** Formats closed ports, and adds where the program listens instead. */
+function formatClosed({ sockets = [] }: Instance, ports: readonly number[]): string {
+  if (sockets.length === 0 || sockets.some(({ port, isLoopback }) => !isLoopback && ports.includes(port)))
+    return formatPorts(ports);
+  const names = new Set(
+    sockets.map(({ port, isLoopback }) => `${isLoopback ? "localhost:" : "port "}${port}`),
+  );
+  return `${formatPorts(ports)}, only on ${[...names].slice(0, listedPortsMax).join(" and ")}`;
 }
 
 /**
@@ -112,12 +137,11 @@ export function portProbed(instance: Instance, part: Part, run: ProbeRun, now: I
 function updateStatus(instance: Instance, part: Part, ports: readonly number[]): void {
   const portWaitMs = waitMsOf(instance) ?? 0;
   const ready = entryOf(instance, part).isPortSilent === true;
-  const named = `port ${formatPorts(ports)}`;
   const message = ready
-    ? causeText("ready-without-port", { ports: named })
+    ? causeText("ready-without-port", { ports: `port ${formatClosed(instance, ports)}` })
     : missingPorts(instance, part).length > 0
-      ? causeText("not-listening", { ports: formatPorts(ports) })
-      : causeText("awaiting-port", { seconds: portWaitMs / 1_000, ports: named });
+      ? causeText("not-listening", { ports: formatClosed(instance, ports) })
+      : causeText("awaiting-port", { seconds: portWaitMs / 1_000, ports: `port ${formatPorts(ports)}` });
   updateContainerEntry(instance, part, { ready });
   if (ready || instance.sleep?.stage !== "waking") setPartMessage(instance, part, message);
 }

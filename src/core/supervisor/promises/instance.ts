@@ -100,6 +100,8 @@ export interface Instance {
   sleep: Sleep | undefined;
   /** Undefined if the replica has no volumes, or only plain directories. */
   mounts: Mounts | undefined;
+  /** The listening TCP sockets at the last poll. */
+  sockets?: readonly ListeningPort[];
   /** The number of open sessions, such as `exec` and `cp`. */
   sessions: number;
   /**

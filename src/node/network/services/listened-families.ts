@@ -41,8 +41,12 @@ const coalesceFraction = 1 / 2;
 interface Watched {
   readonly endpoint: string;
   readonly ports: readonly PortSpec[];
+  /** A replica that waits for a port is polled only for its status message. */
+  readonly isReady: boolean;
   /** The families found by the last poll. */
   seen: string;
+  /** The TCP sockets found by the last poll. */
+  sockets: string;
   pauseMs: number;
   pollAt: Instant;
 }
@@ -61,21 +65,26 @@ export class ListenedFamilies {
   promiseTableChanged(): void {
     const now = this.#ports.clock.now();
     const gone = new Set(this.#watched.keys());
-    const sizeBefore = gone.size;
+    let hasNew = false;
     for (const { terms, report } of this.#ports.promiseTable.entries()) {
-      if (report.phase !== "running" || !report.ready || report.network === undefined) continue;
-      if (report.sleep !== undefined) continue;
-      if (gone.delete(terms.id)) continue;
+      if (report.phase !== "running" || report.network === undefined || report.sleep !== undefined) continue;
+      const awaitsPort = (terms.portWaitMs ?? terms.requiredPorts) !== undefined;
+      // A query slows a starting VM down.
+      if (!report.ready && (!awaitsPort || terms.template.runtime === "vm")) continue;
+      if (gone.delete(terms.id) && this.#watched.get(terms.id)?.isReady === report.ready) continue;
+      hasNew = true;
       this.#watched.set(terms.id, {
         endpoint: endpointIdOf(terms),
         ports: portsOf(terms.template),
+        isReady: report.ready,
         seen: "",
+        sockets: "[]",
         pauseMs: firstIntervalMs,
         pollAt: now,
       });
     }
     for (const promise of gone) this.#watched.delete(promise);
-    if (gone.size > 0 || this.#watched.size !== sizeBefore) this.#schedule();
+    if (gone.size > 0 || hasNew) this.#schedule();
   }
 
   close(): void {
@@ -101,8 +110,10 @@ export class ListenedFamilies {
       try {
         const { fabric } = this.#ports;
         const held = await fabric.families(watched.endpoint);
-        const listeners = await this.#listeners(promise, watched);
-        this.#recordPorts(promise, watched, listeners);
+        const all = await this.#listeners(promise, watched);
+        this.#recordPorts(promise, watched, all);
+        if (!watched.isReady) continue;
+        const listeners = all.filter(({ families }) => families.length > 0);
         // If the replica has an address in only one family, use that family and ignore the replica's sockets.
         // The sockets can mislead, because binding to the IPv6 wildcard succeeds even without an IPv6
         // address.
@@ -123,19 +134,21 @@ export class ListenedFamilies {
     const entry = promiseTable.get(promise);
     // A VM has one container, which follows the init containers.
     const vm = entry?.terms.template.runtime === "vm" ? entry.containers.at(-1) : undefined;
-    return (vm && runtime.listeners?.(vm.id, guestTimeoutMs)) ?? fabric.listeners(endpoint);
+    return (
+      (vm && runtime.listeners?.(vm.id, guestTimeoutMs)) ?? fabric.listeners(endpoint, { withLoopback: true })
+    );
   }
 
   /** An undeclared port may be an ingress host's, unless the kernel has chosen its number. */
-  #recordPorts(promise: PromiseId, { ports }: Watched, listeners: readonly Listener[]): void {
-    const { promiseTable } = this.#ports;
-    const known = promiseTable.get(promise)?.report.openPorts ?? [];
-    const added = listeners
-      .filter(({ protocol, families }) => protocol === "tcp" && families.length > 0)
-      .map(({ port }) => port)
-      .filter((port) => port < ephemeralPortMin || ports.some(({ container }) => container === port))
-      .filter((port) => !known.includes(port));
-    if (added.length > 0) promiseTable.portsSeen(promise, added);
+  #recordPorts(promise: PromiseId, watched: Watched, listeners: readonly Listener[]): void {
+    const named = watched.ports.map(({ container }) => container);
+    const ports = listeners
+      .filter(({ protocol, port }) => protocol === "tcp" && (port < ephemeralPortMin || named.includes(port)))
+      .map(({ families, ...one }) => (families.length > 0 ? one : { ...one, isLoopback: true as const }))
+      .toSorted((a, b) => a.port - b.port);
+    const key = JSON.stringify(ports);
+    if (key !== watched.sockets) this.#ports.promiseTable.portsSeen(promise, ports);
+    watched.sockets = key;
   }
 
   #record(promise: PromiseId, watched: Watched, families: readonly AddressFamily[] | undefined): void {
