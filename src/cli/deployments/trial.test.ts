@@ -123,3 +123,14 @@ test("--atomic undoes a first version that crashes after it has passed its probe
   const { code, text } = await project().apply(crashesAfterProbe, "--atomic");
   expect([code, text]).toEqual([1, expect.stringContaining("the release was undone")]);
 });
+
+test.each(["--wait", "--atomic"])("a host leads to its old port after a failed apply %s", async (flag) => {
+  const { apply, view } = project();
+  const hosts = (port: number): string => `hosts: [{host: a${count}.example.org, port: ${port}}]`;
+  await apply(hosts(8_080));
+  const { programs } = (await view()).spec;
+  expect((await apply(`${hosts(80)}, entrypoint: [/crash-after, '1000']`, flag)).text).toContain(
+    "rolled back",
+  );
+  expect((await view()).spec.programs).toEqual(defined(programs, "the hosts"));
+});
