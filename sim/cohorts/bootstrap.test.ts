@@ -111,7 +111,11 @@ async function accept(world: World, requestId: string): Promise<void> {
 
 function expectOnly(world: World, requestId: string): void {
   const cohorts = world.live.flatMap(({ agent }) => agent?.cohorts() ?? []);
-  expect(cohorts.map(({ state }) => [...(state?.requests.keys() ?? [])])).toContainEqual([requestId]);
+  // The report of the other creation is no user's request.
+  const requests = cohorts.map(({ state }) =>
+    [...(state?.requests.keys() ?? [])].filter((id) => !id.startsWith("discarded/")),
+  );
+  expect(requests).toContainEqual([requestId]);
   expect(new Set(cohorts.map(({ id }) => id)).size).toBe(1);
   expect(world.running()).toHaveLength(1);
 }

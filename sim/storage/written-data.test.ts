@@ -56,7 +56,9 @@ const freePlaces: Record<string, Deploy> = {
   "a read-only folder": manifest("image: web, mounts: [/srv/data:/data:ro]"),
   "a configuration file": manifest("image: web, mounts: [/srv/nginx.conf:/data]"),
   "a socket": manifest("image: web, mounts: [/var/run/docker.sock:/data]"),
-  "shared storage": manifest("image: web, mounts: [{bind: /mnt/nas, target: /data, shared: true}]"),
+  "shared storage and a lease": manifest(
+    "image: web, mounts: [{bind: /mnt/nas, target: /data, shared: true}], guarantee: exclusive",
+  ),
   "a host folder and start-first": manifest(
     "image: web, mounts: [/mnt/nas:/data], update: {order: start-first}",
   ),

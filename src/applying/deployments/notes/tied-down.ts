@@ -25,9 +25,12 @@ export function tiedDownNotes(
   if (binds.length > 0 && (before === undefined || tyingBindsOf(before).length === 0)) {
     const cause = `it writes to ${joined([...new Set(binds.map(({ source }) => source))])}`;
     if (resolved?.workloads.has(name) === true) return note(cause, "to survive that machine, use a claim");
+    // A single writer fails over only with a lease.
+    const lease =
+      spec.job === undefined && spec.replicas === 1 ? " and `guarantee: exclusive` to the manifest" : "";
     const shared = isCompose
       ? composed?.downtimeAdvice.get(name)
-      : "add `shared: true` to the mount, provided that all machines share the folder";
+      : `add \`shared: true\` to the mount${lease}, provided that all machines share the folder`;
     if (spec.job !== undefined)
       return note(cause, `to survive that machine, ${shared ?? "mount an NFS or SMB volume instead"}`);
     return note(

@@ -29,9 +29,9 @@ test.each([
     "{name: app, image: redis, mounts: [{volume: cache-data, target: /data, cache: true}]}",
   ],
   [
-    "`shared: true`",
+    "`shared: true` to the mount and `guarantee: exclusive`",
     "{name: app, image: web, mounts: [/mnt/nas:/data]}",
-    "{name: app, image: web, mounts: [{bind: /mnt/nas, target: /data, shared: true}]}",
+    "{name: app, image: web, mounts: [{bind: /mnt/nas, target: /data, shared: true}], guarantee: exclusive}",
   ],
 ])("plan names %s, which frees the service", async (line, tied, freed) => {
   const before = await output("plan -n shop", tied);
