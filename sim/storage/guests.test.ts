@@ -79,6 +79,7 @@ test("a job outlives an agent restart, ends before the unmount, and follows the 
   await runsOn(fleet, secondary);
 
   await fleet.failOver();
+  await fleet.request((agent) => agent.fleet.confirmOff());
   await runsOn(fleet, primary);
 });
 
