@@ -49,11 +49,12 @@ async function runsOn(not?: SimulatedNode): Promise<SimulatedNode> {
   return node;
 }
 
-test("a replica with a network volume moves after a power cut and a drain, and a stop unmounts it", async () => {
+test("a replica with a network volume moves after a confirmed power cut and a drain, and a stop unmounts it", async () => {
   await declare(spec);
   const first = await runsOn();
   await world.run(10_000);
   world.powerOff(first);
+  await world.settle(agent().fleet.confirmOff(), 30_000);
   const second = await runsOn(first);
   await world.run(10_000);
   await world.settle(agent().fleet.availabilities.set(second.name, "draining"), 5_000);

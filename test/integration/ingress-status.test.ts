@@ -253,7 +253,7 @@ describe("a fleet of two", () => {
   });
 });
 
-test("when the only voter is dead, the output notes its missing figures and suggests store recovery", async () => {
+test("when the only voter is dead, the output notes its missing figures and suggests the confirmation", async () => {
   const end = new AbortController();
   const port = await serveStatus(async () => statusOf(2), { signal: end.signal, port: 0 });
   const node = await createMemoryNode({
@@ -287,7 +287,7 @@ test("when the only voter is dead, the output notes its missing figures and sugg
     expect(listed).toMatch(/shop.example.org +shop\/web:80 .* 200 /);
     expect(listed).toContain("note: counters do not include n1: the machine is dead\n");
     expect(listed).toMatch(
-      /certificates cannot be issued or renewed.*\nnext: .*muster store recover muster\/entrance/,
+      /certificates cannot be issued or renewed.*\nnext: .*muster recover --lost-are-off/,
     );
   } finally {
     end.abort();

@@ -223,7 +223,7 @@ test("revoking a token closes its page, stream and session, and no others", asyn
   const stream = await ask(token, "/v1/deployments/shop/web/events?follow=true");
   const session = await openSession(token, "/v1/deployments/shop/web/exec", { args: ["cat"], env: [] });
   await must("access rm leaver");
-  expect(await page.first("lost")).toContain("revoked");
+  expect(await page.first('"lost":')).toContain("revoked");
   await Promise.all([page.first("closed"), session.first("closed"), stream.text().catch(quiet)]);
   expect([await statusOf(token, "/session"), await statusOf(token, "/v1/self")]).toEqual([401, 401]);
   expect(other.messages.filter((one) => /^closed$|"lost"/.test(one))).toEqual([]);
