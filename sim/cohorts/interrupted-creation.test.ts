@@ -3,7 +3,7 @@ import { afterEach, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import type { Problem } from "../../src/model/problems/problem.ts";
 import { isLong } from "../../test/rounds.ts";
-import { agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
+import { agentOf, bootWorld, closeWorld, log, world } from "../storage/harness.ts";
 import { templateOf } from "../workloads/profile.ts";
 import type { SimulatedNode } from "../world/world.ts";
 
@@ -156,4 +156,23 @@ test("the reservation of a deleted deployment does not delay the next one of tha
     expect(await world.until(() => world.running().length === 0, 5_000)).toBe(true);
     await world.run(500);
   }
+});
+
+test("a voter that misses a creation catches up without a warning about its disk", async () => {
+  await bootWorld({ seed: 1, nodes: 3 });
+  await world.run(13_000);
+  const response = create(world.node(1), "create");
+  expect(await world.until(() => world.nodes.some(isVoter), 2_000, 0.05)).toBe(true);
+  const late = defined(
+    world.nodes.findLast((node) => !isVoter(node)),
+    "a voter without the cohort",
+  );
+  world.killAgent(late);
+  expect(await settled(response)).toBeUndefined();
+  await world.startAgent(late);
+  await world.run(15_000);
+  expect(isVoter(late)).toBe(true);
+  expect(log.filter((line) => line.includes("Raft voter")).map((line) => line.split(" ")[2])).toEqual([
+    "info",
+  ]);
 });

@@ -359,7 +359,7 @@ test("C10: a voter that lost acknowledged entries refuses to vote, and the leade
       effect.kind === "event" && effect.event.kind === kind ? [effect.event] : [],
     );
   expect(eventsOf(again, "self-forgot")).toEqual([{ kind: "self-forgot", acknowledged: 3, lastIndex: 2 }]);
-  expect(eventsOf(a, "voter-forgot")).toEqual([{ kind: "voter-forgot", member: "b" }]);
+  expect(eventsOf(a, "voter-forgot")).toEqual([{ kind: "voter-forgot", member: "b", acknowledged: 3 }]);
   const { term, lastIndex } = again.machine.status();
   const request = { from: "c", to: "b", lastIndex: 9, lastTerm: term, reason: "transfer" } as const;
   again.step({ kind: "message", from: "c", message: { kind: "vote", term: term + 1, ...request } }, 3_000);

@@ -80,9 +80,9 @@ export type ConsensusEvent =
   | { readonly kind: "self-overruled"; readonly from: number; readonly committed: number }
   /**
    * Emitted by the leader: a voter lost acknowledged entries, or its whole log. Replication to that member
-   * resumes once the member is demoted to a learner.
+   * resumes once the member is demoted to a learner. `acknowledged` is 0 if it may have missed the creation.
    */
-  | { readonly kind: "voter-forgot"; readonly member: MemberId }
+  | { readonly kind: "voter-forgot"; readonly member: MemberId; readonly acknowledged: number }
   | { readonly kind: "snapshot-sent"; readonly to: MemberId; readonly index: number }
   | {
       readonly kind: "snapshot-refused";

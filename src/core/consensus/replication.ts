@@ -46,7 +46,7 @@ export function markDataLoss(raft: RaftState, member: MemberId, progress: Progre
   progress.isRecentlyActive = false;
   if (progress.denials > denialsMax) return;
   progress.denials = denialsMax + 1;
-  raft.events.push({ kind: "voter-forgot", member });
+  raft.events.push({ kind: "voter-forgot", member, acknowledged: progress.match });
 }
 
 function maybeSendSnapshot(raft: RaftState, to: MemberId, progress: Progress): boolean {

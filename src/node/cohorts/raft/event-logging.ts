@@ -41,13 +41,15 @@ export function logConsensus(
       from: event.from,
       to: event.committed,
     });
+  else if (event.kind === "voter-forgot" && event.acknowledged === 0)
+    logger.info("a Raft voter has no log yet, and votes once it has caught up", {
+      ...about,
+      voter: event.member,
+    });
   else if (event.kind === "voter-forgot")
-    logger.warn(
-      "a Raft voter lacks log entries, because it missed the group's creation or its disk was rolled back; it must catch up before it can vote",
-      {
-        ...about,
-        voter: event.member,
-      },
-    );
+    logger.warn("a Raft voter's disk was rolled back; it must catch up before it can vote", {
+      ...about,
+      voter: event.member,
+    });
   else if (event.kind !== "conf-changed") logger.debug(event.kind, { group });
 }
