@@ -24,6 +24,7 @@ import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, mustRun, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
+import { drainOnTerm } from "./requests.ts";
 
 const cloudInit = join(import.meta.dir, "../../.tools/cloud-init/usr");
 const hook = `cd /cloud
@@ -94,7 +95,10 @@ describe.skipIf(!canRun("machines on demand", [...containerPrograms, `${cloudIni
         "add machines hook=cloud max=3 cpu=1 memory=1Gi labels=disk=ssd up-after=1s down-after=1s",
       );
       await Promise.all([
-        muster(`run --name web --cpu 500m --init -p 8080:80 ${fleet.image} httpd -f -h /etc`),
+        muster(
+          `run --name web --cpu 500m --init -p 8080:80 ${fleet.image} sh -c`,
+          `${drainOnTerm}; httpd -f -h /etc & wait`,
+        ),
         muster(`run --name picky --constraint gpu ${fleet.image}`),
       ]);
       const status = await waitFor("the add-on reports the failure", async () => {
