@@ -1,6 +1,7 @@
 /** The confirmation that the lost machines are off: who has it, and when it ends. */
 import { afterEach, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
+import { musterIn } from "../storage/command-line.ts";
 import { agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
 import type { SimulatedNode } from "../world/world.ts";
 
@@ -134,4 +135,71 @@ test("with partial views, the confirmation and its end reach every machine", asy
   await world.startAgent(at(5));
   await world.run(5_000);
   expect(counts()).toEqual(new Set([0]));
+});
+
+/** Stops the agent of the second machine, and lets the member lists drop that machine. */
+async function stopLongAgo(): Promise<void> {
+  await world.settle(world.stopForRestart(at(1)), 10_000);
+  await world.run(75_000);
+  world.skip(86_400_000);
+  await world.run(6_000);
+}
+
+async function restartAgent(index: number): Promise<void> {
+  world.killAgent(at(index));
+  await world.startAgent(at(index));
+  await world.run(11_000);
+}
+
+async function expectLeftOut(index: number): Promise<void> {
+  const outcome = await world.settle(agentOf(at(index)).fleet.confirmOff(), 20_000);
+  expect(outcome).toEqual({ ok: true, value: { off: [], stopped: namesAt(1) } });
+}
+
+test("a stopped agent's machine is left out after a day and after restarts, until that agent starts", async () => {
+  await boot(2);
+  await stopLongAgo();
+  await expectLeftOut(0);
+  for (let round = 0; round < 2; round++) {
+    await restartAgent(0);
+    expect(agentOf(at(0)).discovery.sample()).toHaveLength(1);
+    await expectLeftOut(0);
+    world.skip(86_400_000);
+    await world.run(6_000);
+  }
+  await world.startAgent(at(1));
+  await world.run(15_000);
+  powerOff(1);
+  await restartAgent(0);
+  expect(await confirm(0)).toEqual(namesAt(1));
+});
+
+test("a machine whose stopped agent has started again can be confirmed after a reboot", async () => {
+  await boot(2);
+  await world.settle(world.stopForRestart(at(1)), 10_000);
+  await world.run(75_000);
+  await world.startAgent(at(1));
+  await world.run(5_000);
+  powerOff(0, 1);
+  await world.startAgent(at(0));
+  expect(await confirm(0)).toEqual(namesAt(1));
+});
+
+test("a machine that missed the stop of an agent leaves that machine out too, until it is forgotten", async () => {
+  await boot(3);
+  powerOff(0);
+  await stopLongAgo();
+  await world.startAgent(at(0));
+  await world.run(11_000);
+  await expectLeftOut(0);
+  powerOff(1);
+  expect((await musterIn({ world, agent: agentOf(at(0)) }, `node forget ${at(1).name} --yes`)).code).toBe(0);
+  const outcome = await world.settle(agentOf(at(0)).fleet.confirmOff(), 20_000);
+  expect(outcome).toEqual({ ok: true, value: { off: [], stopped: [] } });
+});
+
+test("with partial views, a stopped agent's machine is left out after a day", async () => {
+  await boot(16, 12);
+  await stopLongAgo();
+  for (const index of [0, 5, 10, 15]) await expectLeftOut(index);
 });

@@ -261,6 +261,26 @@ export const witnesses: readonly Regression[] = [
     testName: "are not listed again after a later restart",
   },
   {
+    bug: "a confirmation covers a stopped agent's machine once the member list has dropped it",
+    patches: [
+      {
+        file: "node/fleet/membership/member-cache.ts",
+        original: '...member, status: "dead",',
+        replacement: '...member, meta: { ...member.meta, shutdown: { staying: [] } }, status: "dead",',
+      },
+    ],
+    testFile: "./sim/fleet/lost-are-off.test.ts",
+    testName: "after a day and after restarts",
+  },
+  {
+    bug: "a machine that missed the stop of an agent confirms that its machine is off",
+    patches: [
+      { file: "node/fleet/lost-nodes/confirm-off.ts", original: "response.stopped ?? []", replacement: "[]" },
+    ],
+    testFile: "./sim/fleet/lost-are-off.test.ts",
+    testName: "that missed the stop of an agent",
+  },
+  {
     bug: "a key change shuts out an absent machine that its coordinator has never met",
     patches: [
       { file: "node/fleet/trust/forgotten-nodes.ts", original: "...agreement.known", replacement: "" },

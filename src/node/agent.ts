@@ -10,7 +10,7 @@ import type { NodeId } from "../model/ids.ts";
 import type { DownView } from "../model/views.ts";
 import { pause } from "../ports/clock.ts";
 import type { Address, PeerAddress, TransportHandlers } from "../ports/transport.ts";
-import { memberRecordSchema } from "../wire/membership/messages.ts";
+import { cachedMemberSchema } from "./fleet/membership/member-cache.ts";
 import { directoryChannel } from "./fleet/directory/directory.ts";
 import { datagramChannel, pushPullMethod } from "./fleet/membership/membership.ts";
 import type { CohortMember } from "./cohorts/cohort-member.ts";
@@ -138,7 +138,7 @@ export class Agent implements NodeApi {
     await modules.transport.start(modules.membership.outdated.rejectOutdated(handlers, pushPullMethod));
     modules.membership.start();
     this.#keysChanged();
-    const cached = await readableRecords(this.#ports, "members", memberRecordSchema);
+    const cached = await readableRecords(this.#ports, "members", cachedMemberSchema);
     await modules.reachability.start([...cached.values()]);
     await modules.membership.resume([...cached.values()], this.#options.seeds, this.#options.joinAt);
     modules.ports.witnessList.start();

@@ -151,6 +151,11 @@ export function isRestarting(member: MemberRecord | undefined): boolean {
   return member?.meta.isRestarting === true && isUp(member);
 }
 
+/** Returns whether the member's containers may run without an agent, by its last announcement. */
+export function isAgentStopped({ status, meta }: MemberRecord): boolean {
+  return meta.isRestarting === true && meta.shutdown === undefined && status !== "left";
+}
+
 /** Returns whether a planned restart makes the member unreachable: its own, or that of its last working relay. */
 export function isAwayForRestart(
   member: MemberRecord | undefined,

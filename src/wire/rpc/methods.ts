@@ -188,6 +188,8 @@ const cohortOfResponseSchema = v.object({
   group: v.exactOptional(groupIdSchema),
   isNew: v.exactOptional(v.literal(true)),
   witnesses: v.exactOptional(witnessListSchema),
+  /** With `absent`: the machines whose agents have stopped and left their containers running. */
+  stopped: v.exactOptional(confirmationSchema.entries.off),
   reservations: v.exactOptional(v.array(reservationSchema)),
 });
 

@@ -1,7 +1,7 @@
 /** The request that finds the lost machines, and confirms that they are off. */
 import type { OffView } from "../../../api/fleet.ts";
 import type { WaitingClient } from "../../../api/writes.ts";
-import { isRestarting, isUp } from "../../../model/fleet/member.ts";
+import { isAgentStopped, isRestarting, isUp } from "../../../model/fleet/member.ts";
 import { byId } from "../../../model/fleet/ring.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
@@ -61,8 +61,7 @@ async function findLost(
   const members = [...far, ...known.filter(({ status }) => status !== "left")];
   const isLost = ({ id }: { id: string }): boolean => !running.has(id) && !witnessList.isGone(id);
   const stopped = new Map(
-    members
-      .filter(({ meta }) => meta.isRestarting === true && meta.shutdown === undefined)
+    [...rows.flatMap(({ response }) => response.stopped ?? []), ...members.filter(isAgentStopped)]
       .filter((member) => isLost(member) && !offNodes.has(member.id))
       .map(({ id, name }) => [id, name]),
   );

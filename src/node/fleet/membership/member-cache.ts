@@ -2,6 +2,7 @@
  * The on-disk cache of fleet members. A restarted node uses the cache to find its fleet again and to tell
  * which members are missing.
  */
+import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { isRestarting, type MemberRecord } from "../../../model/fleet/member.ts";
@@ -9,6 +10,7 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store } from "../../../ports/store.ts";
 import { encode } from "../../../wire/encoding/codec.ts";
+import { memberRecordSchema } from "../../../wire/membership/messages.ts";
 
 export interface MemberCachePorts {
   readonly clock: Clock;
@@ -18,9 +20,15 @@ export interface MemberCachePorts {
 
 const retryMs = 1_000;
 
-/** Returns whether an earlier agent run had dropped the cached member from its member list. */
-export function isDropped({ status, meta }: MemberRecord): boolean {
-  return status === "dead" && meta.isRestarting === undefined;
+export const cachedMemberSchema = v.object({
+  ...memberRecordSchema.entries,
+  isDropped: v.exactOptional(v.boolean()),
+});
+type CachedMember = MemberRecord & { readonly isDropped?: boolean };
+
+/** Returns whether an earlier agent run had dropped the cached member from its member list. 0.5.0 stores no flag. */
+export function isDropped(member: CachedMember): boolean {
+  return member.isDropped ?? (member.status === "dead" && member.meta.isRestarting === undefined);
 }
 
 export class MemberCache {
@@ -48,8 +56,8 @@ export class MemberCache {
   }
 
   /** Keeps the member only as an address to try. Otherwise each restart would list all lost machines again. */
-  markDropped({ meta: { isRestarting: _isRestarting, ...meta }, ...member }: MemberRecord): void {
-    this.write({ ...member, meta, status: "dead" });
+  markDropped(member: MemberRecord): void {
+    this.write({ ...member, status: "dead", isDropped: true });
   }
 
   /** Marks the members that `unseen` returns at the time `at`. */
@@ -57,7 +65,7 @@ export class MemberCache {
     this.#cancelDrop = this.#ports.clock.at(at, () => unseen().forEach((member) => this.markDropped(member)));
   }
 
-  write(member: MemberRecord): void {
+  write(member: CachedMember): void {
     const { id, name, addresses, meta } = member;
     // Only a change of `durableFields` triggers a write. Free resources are left out, because they change
     // constantly and are stale after a restart. The durable fields matter even while the member is off: an
@@ -76,6 +84,7 @@ export class MemberCache {
       meta.runtimeBits,
       // If all agents stop together, only the cache has their announcements.
       isRestarting(member),
+      meta.isRestarting,
       isDropped(member),
       meta.shutdown,
       // With a partial view, a restarted agent keeps its tunnels open with the cached records.

@@ -539,7 +539,7 @@ export class Membership {
     if ("member" in event) this.#remembered.delete(event.member.id);
     if (event.kind === "member-joined" || event.kind === "member-updated") this.#remember(event.member);
     if ("member" in event) this.deaths.note(event.member, this.#lastDatagramAt.get(event.member.id));
-    if (event.kind === "member-dead" && event.member.meta.isRestarting) this.#cache.write(event.member);
+    if (event.kind === "member-dead" && event.member.meta.isRestarting) this.#remember(event.member);
     if (event.kind === "member-left") {
       if (this.#met.has(event.member.id)) this.#met.set(event.member.id, event.member);
       this.#forget(event.member.id);

@@ -27,6 +27,7 @@ import { LateHandover } from "../../promises/late-handover.ts";
 import { waitForSecondCopy } from "../../cohorts/raft/second-copy.ts";
 import { followHistory } from "../../cohorts/history/history-stream.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
+import { isAgentStopped } from "../../../model/fleet/member.ts";
 import type { WitnessList } from "../../fleet/witnesses/witness-list.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { CohortMember } from "../../cohorts/cohort-member.ts";
@@ -60,7 +61,7 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly logger: Logger;
   readonly ownPromises: () => Promise<readonly PromiseView[]>;
   readonly cohortRecordOf: (deployment: string) => Promise<CohortRecord | undefined>;
-  readonly membership: OffersPorts["membership"] & Pick<Membership, "newcomer">;
+  readonly membership: OffersPorts["membership"] & Pick<Membership, "knownNodes" | "newcomer">;
   readonly ancestors: Ancestors;
   readonly standbyCopies: Pick<StandbyCopies, "keep">;
   readonly recovery: Pick<Recovery, "outranked">;
@@ -150,7 +151,9 @@ function installCohortHandlers(ports: HandlerPorts): void {
     const known = record === undefined || record.deleted ? {} : { group: record.group };
     const witnesses = wanted && (wanted === "all" ? ports.witnessList.stored() : ports.witnessList.absent());
     const reserved = reservations.length === 0 ? {} : { reservations };
-    return { ...known, ...isNew, ...reserved, ...(witnesses && { witnesses: [...witnesses] }) };
+    const members = wanted === "absent" ? ports.membership.knownNodes().filter(isAgentStopped) : [];
+    const stopped = members.length === 0 ? {} : { stopped: members.map(({ id, name }) => ({ id, name })) };
+    return { ...known, ...isNew, ...reserved, ...stopped, ...(witnesses && { witnesses: [...witnesses] }) };
   });
   peers.handle(methods.report, async (from, { group, reports }) => {
     const member = await cohortMembers.joined(group);
