@@ -2,6 +2,8 @@
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { MemoryFabric } from "../../src/adapters/fabrics/memory-fabric.ts";
 import { MemoryProber } from "../../src/adapters/probers/memory-prober.ts";
+import { formatTrial, versionWorks } from "../../src/client/waiting/working.ts";
+import { formatStatus } from "../../src/format/deployment-status.ts";
 import { asCause } from "../../src/model/causes/cause.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec, PortSpec } from "../../src/model/deployment/spec.ts";
@@ -204,4 +206,49 @@ test("an update's message says where the program listens instead", async () => {
   await release([tcp(80)], [loopback(80), 8_080]);
   await world.run(80_000);
   expect((await inspect()).rollout?.failure?.cause).toEndWith("port 80, only on localhost:80 and port 8080");
+});
+
+test.each([
+  ["another port", [published(80)], [8_080], {}, "port 8080"],
+  ["localhost", [published(80)], [loopback(80)], {}, "localhost:80"],
+  ["an unpublished port", [published(80), tcp(90)], [90], {}, "port 90"],
+  ["localhost behind a host", [tcp(80)], [loopback(80)], host, "localhost:80"],
+])("a first version that listens only on %s does not work", async (_, ports, open, fields, where) => {
+  await boot();
+  await release(ports, open, fields);
+  const view = await inspect();
+  const cause = `nothing is listening on port 80, only on ${where}`;
+  expect([versionWorks(view), view.running]).toEqual([false, 2]);
+  expect([formatTrial(view), formatStatus(view, [])]).toEqual([cause, cause]);
+});
+
+test.each([
+  ["it listens on nothing", [published(80)], []],
+  ["its closed port is not published", [tcp(80)], [8_080]],
+  ["it declares no port", [], [loopback(80)]],
+  ["its host leads to the open port", [published(81)], [80]],
+])("a first version works if %s", async (name, ports, open) => {
+  await boot();
+  await release(ports, open, name.includes("host") ? host : {});
+  expect(versionWorks(await inspect())).toBe(true);
+});
+
+test("a first version works soon after its published port opens as the second one", async () => {
+  await boot();
+  const open = [9_090];
+  await release([published(80)], open);
+  expect(versionWorks(await inspect())).toBe(false);
+  open.push(80);
+  await world.run(3_000);
+  const view = await inspect();
+  expect([versionWorks(view), formatStatus(view, [])]).toEqual([true, "ok"]);
+});
+
+test("a new leader does not pass a first version with a closed port", async () => {
+  await boot();
+  await release([published(80)], [8_080]);
+  for (const node of world.live) world.killAgent(node);
+  for (const index of [1, 2, 3]) await world.startAgent(world.node(index));
+  await world.run(15_000);
+  expect(versionWorks(await inspect())).toBe(false);
 });

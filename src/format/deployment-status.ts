@@ -164,7 +164,7 @@ export function formatStatus(
   const warning = closedPortsWarning(view);
   const state = view.desired > 0 && view.running === 0 ? "completed" : formatHealthy(view.replicas);
   return [
-    ...(problems.every(isAboutVersions) ? [state] : []),
+    ...(problems.every(isAboutVersions) && warning === undefined ? [state] : []),
     ...formatBriefProblems(view, problems, format),
     ...(warning === undefined ? [] : [formatReason(warning)]),
   ].join("; ");

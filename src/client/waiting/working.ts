@@ -1,6 +1,7 @@
 /** Reads from a deployment's view whether its replicas work. The leader decides that, and no wait has a rule of its own. */
 import { isReadyOrDone } from "../../model/cohort/promise.ts";
 import { counted } from "../../format/counting.ts";
+import { closedPortsWarning } from "../../model/deployment/closed-ports.ts";
 import { isFullyProbed } from "../../model/deployment/trial.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
@@ -38,10 +39,11 @@ export function versionWorks(view: DeploymentView): boolean {
   return view.freshness.source === "steward" && view.replicas.every(isTried);
 }
 
-/** Describes the longest trial that is still running, or returns undefined if there is none. */
-export function formatTrial({ replicas, spec }: DeploymentView): string | undefined {
+/** Describes the longest trial that is still running, or else a closed port that may keep the version from passing. */
+export function formatTrial({ replicas, spec, rollout }: DeploymentView): string | undefined {
   const trials = replicas.filter(isOnTrial);
-  if (trials.length === 0) return undefined;
+  if (trials.length === 0)
+    return rollout?.status === "under-way" ? closedPortsWarning({ replicas }) : undefined;
   const seconds = Math.ceil(Math.max(...trials.map(({ trialLeftMs = 0 }) => trialLeftMs)) / 1_000);
   const reason = spec.update?.watchMs !== undefined || isFullyProbed(spec) ? "" : "without a probe, ";
   return `${reason}${counted(trials.length, "replica")} must keep running for ${seconds} s more`;

@@ -2,6 +2,8 @@
  * The port wait: decides which replicas become ready only once their port accepts connections, and how long
  * their nodes wait for the port.
  */
+import type { CauseCode } from "../../../model/causes/table.ts";
+import { isCause } from "../../../model/causes/parse.ts";
 import { openPortsMax, type PromiseTerms } from "../../../model/cohort/promise.ts";
 import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
@@ -32,7 +34,7 @@ export function portWaitOf(
   if (!isUpdate && ![...replacements.values()].includes(replica)) return {};
   // Skip the wait if the port wait has already timed out for another replica of this version.
   for (const other of promises.values())
-    if (other.templateHash === templateHash && hasClosedPort(other)) return {};
+    if (other.templateHash === templateHash && hasClosedPort(other, "ready-without-port")) return {};
   // Wait for at most half of `readyWithin`, so that a closed port does not fail the version.
   const halfMs = Math.floor((spec.update?.readyWithinMs ?? readyWithinMsDefault) / 2);
   // An emulated program can take many times longer to open its port.
@@ -74,12 +76,16 @@ function tcpPortsOf(template: ReplicaTemplate): readonly number[] {
   return [...new Set(portsOf(template).flatMap((one) => (one.protocol === "tcp" ? one.container : [])))];
 }
 
-/**
- * Returns whether the replica's port wait timed out. A container that is ready has a status message only in
- * that case.
- */
-function hasClosedPort(promise: PromiseRecord): boolean {
-  return (
-    isRunning(promise) && promise.containers.some(({ ready, message }) => ready && message !== undefined)
-  );
+/** Returns whether no earlier version has worked, and clients reach none of the desired version's open ports. */
+export function isUnreachable(state: CohortState): boolean {
+  const { promises, rollout, spec, templateHash } = state;
+  const isClosed = (one: PromiseRecord): boolean =>
+    one.templateHash === templateHash && hasClosedPort(one, "ready-without-port", "not-listening");
+  if (lastThatRan(rollout) !== undefined || !promises.values().some(isClosed)) return false;
+  const routes = routesSince(state, { templateHash, ...spec }).filter(({ protocol }) => protocol === "tcp");
+  return routes.length > 0 && !routes.some(({ port }) => openPortsOf(state, templateHash).includes(port));
+}
+
+function hasClosedPort(promise: PromiseRecord, ...codes: readonly CauseCode[]): boolean {
+  return isRunning(promise) && promise.containers.some((one) => one.ready && isCause(one.message, ...codes));
 }

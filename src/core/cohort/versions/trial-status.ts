@@ -13,6 +13,7 @@ import type { LeaderStep } from "../leader/leader-step.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { observationsOf, type Observation, type Observations } from "./observations.ts";
 import { slotsThatRan } from "./past-runs.ts";
+import { isUnreachable } from "./port-wait.ts";
 import { rolledOutReplicas } from "./version-watch.ts";
 import { isReturn, lastThatRan } from "./versions.ts";
 
@@ -42,8 +43,9 @@ export class TrialStatus {
     const { state, now, wallMs } = step;
     this.#deadline = undefined;
     this.#observations = observationsOf(state, this.#observations, now);
-    this.#isFirstProven ??= slotsThatRan(state.history, wallMs).size > 0;
-    if (isStopped(state.spec) || !(this.isOnFirstTrial(state) || this.isUntried(state))) return;
+    this.#isFirstProven ??= slotsThatRan(state.history, wallMs).size > 0 && !isUnreachable(state);
+    const isOpen = this.isOnFirstTrial(state) || this.isUntried(state);
+    if (!isOpen || isStopped(state.spec) || isUnreachable(state)) return;
     // Like an update, a first version stays under way for the trial's full length, even if its probes have passed.
     const leastMs = state.rollout === undefined ? trialMsOf(state.spec, this.#trialMs, true) : 0;
     const ends = rolledOutReplicas(step)?.flatMap((one) => [
@@ -71,13 +73,14 @@ export class TrialStatus {
     return rollout === undefined && job === undefined && !isStopped(spec) && this.#isFirstProven !== true;
   }
 
-  /** Returns how much longer each ready replica must run. Once the version works, a zero is omitted. */
+  /** Returns how much longer each ready replica must run. A zero is omitted once the version works, and while it cannot pass. */
   remainingMs(state: CohortState, now: Instant): ReadonlyMap<PromiseId, number> {
     const observations = observationsOf(state, this.#observations, now);
     const remaining = new Map<PromiseId, number>();
+    const listsZero = this.#isUnderWay(state) && !isUnreachable(state);
     for (const promise of state.promises.values().filter(isRunning)) {
       const ms = Math.ceil(Math.max(0, this.#endOf(state, promise, observations) - now));
-      if (observations.has(promise.id) && (ms > 0 || this.#isUnderWay(state))) remaining.set(promise.id, ms);
+      if (observations.has(promise.id) && (ms > 0 || listsZero)) remaining.set(promise.id, ms);
     }
     return remaining;
   }

@@ -22,6 +22,7 @@ import { outdatedNodeNames } from "../fleet.ts";
 import { failureActionOf } from "./return-checks.ts";
 import { outageLimitMs } from "./outage.ts";
 import type { Observations } from "./observations.ts";
+import { isUnreachable } from "./port-wait.ts";
 import { isReturn, mayFail } from "./versions.ts";
 import { isOutdated } from "./kept-versions.ts";
 import { crashLoopRestarts } from "../../../model/deployment/crash-loop.ts";
@@ -50,7 +51,7 @@ export function watchVersion(step: LeaderStep, observations: Observations): Inst
       });
     return undefined;
   }
-  if (rolledOutReplicas(step) === undefined) return failure.dueAt;
+  if (rolledOutReplicas(step) === undefined || isUnreachable(state)) return failure.dueAt;
   // Probes end the trial sooner, but a crash within `trialMs` is still rolled back.
   const watchMs = Math.max(options.trialMs, spec.update?.watchMs ?? 0);
   const settledAt = Math.max(now, ...fresh.map(({ id }) => (observations.get(id)?.since ?? now) + watchMs));

@@ -5,9 +5,11 @@
  * message that names the closed port. The ports that the last working version has opened have no timeout.
  */
 import { causeText } from "../../../model/causes/cause.ts";
+import { isCause } from "../../../model/causes/parse.ts";
 import type { Probe } from "../../../model/container/probe.ts";
 import type { Instant } from "../../machine.ts";
 import { openPortsMax } from "../../../model/cohort/promise.ts";
+import { expectedPorts } from "../../../model/deployment/closed-ports.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
 import {
   updateContainerEntry,
@@ -46,13 +48,18 @@ export function socketsSeen(instance: Instance, sockets: readonly ListeningPort[
   instance.sockets = sockets;
   const open = sockets.flatMap(({ port, isLoopback }) => (isLoopback ? [] : port));
   if (instance.entry.ready) addOpenPorts(instance, open);
-  for (const part of instance.parts)
-    if (
-      part.state.kind === "running" &&
-      part.ending === undefined &&
-      part.probes.some(({ purpose }) => purpose === "port")
-    )
-      updateStatus(instance, part, awaitedPorts(instance, part));
+  for (const part of instance.parts) {
+    if (part.state.kind !== "running" || part.ending !== undefined) continue;
+    const purposes = part.probes.map(({ purpose }) => purpose);
+    const { ready, message } = entryOf(instance, part);
+    const ports = sockets.length > 0 ? expectedPorts(part.template.ports) : [];
+    const isProbed = purposes.includes("readiness") || part.template.probes.startup !== undefined;
+    if (purposes.includes("port")) updateStatus(instance, part, awaitedPorts(instance, part));
+    // A ready container without a probe keeps its traffic, but reports that it listens elsewhere.
+    else if (ready && !isProbed && ports.length > 0 && !ports.some((port) => open.includes(port)))
+      setPartMessage(instance, part, causeText("not-listening", { ports: formatClosed(instance, ports) }));
+    else if (ready && isCause(message, "not-listening")) setPartMessage(instance, part, undefined);
+  }
 }
 
 /** Returns the container's required ports that have never been open. An undeclared port is the first container's. */

@@ -13,6 +13,7 @@ import type { Instant } from "../../../core/machine.ts";
 import { addressFamilies, type AddressFamily } from "../../../model/network/endpoints.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import type { PortSpec } from "../../../model/deployment/spec.ts";
+import { expectedPorts } from "../../../model/deployment/closed-ports.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
@@ -47,6 +48,8 @@ interface Watched {
   seen: string;
   /** The TCP sockets found by the last poll. */
   sockets: string;
+  /** No expected port is open yet. A trial depends on these polls, so they slow down only gradually. */
+  isClosed?: boolean;
   pauseMs: number;
   pollAt: Instant;
 }
@@ -105,7 +108,7 @@ export class ListenedFamilies {
       ([, { pollAt, pauseMs }]) => pollAt <= now + pauseMs * coalesceFraction,
     );
     for (const [promise, watched] of due) {
-      watched.pauseMs = Math.min(watched.pauseMs * 2, maxIntervalMs);
+      watched.pauseMs = Math.min(Math.ceil(watched.pauseMs * (watched.isClosed ? 1.1 : 2)), maxIntervalMs);
       watched.pollAt = now + watched.pauseMs;
       try {
         const { fabric } = this.#ports;
@@ -149,6 +152,9 @@ export class ListenedFamilies {
     const key = JSON.stringify(ports);
     if (key !== watched.sockets) this.#ports.promiseTable.portsSeen(promise, ports);
     watched.sockets = key;
+    const expected = expectedPorts(watched.ports);
+    const isOpen = ports.some((one) => !("isLoopback" in one) && expected.includes(one.port));
+    watched.isClosed = expected.length > 0 && !isOpen;
   }
 
   #record(promise: PromiseId, watched: Watched, families: readonly AddressFamily[] | undefined): void {
