@@ -237,6 +237,25 @@ test("X1 detects a deployment that disappears without a delete request", async (
   });
 });
 
+test("X1 accepts a deletion in a restored log that is shorter than the lost one", async () => {
+  await withFleet({}, async (rig) => {
+    const { world, ledger } = rig;
+    await world.run(2_000);
+    const images = world.nodes.map((node) => ({ node, image: node.disk.image() }));
+    const takenAt = world.clock.now();
+    for (let at = 0; at < 40; at++) await scaled(rig, `lost${at}`, 1 + (at % 2));
+    for (const node of world.nodes) world.powerOff(node);
+    for (const { node, image } of images) node.disk.restore(image);
+    for (const node of world.nodes) await world.startAgent(node);
+    await world.run(10_000);
+    await write(rig, "r2", "delete", async (agent) => agent.deployments.delete(key, { requestId: "r2" }));
+    await world.run(5_000);
+    ledger.markRestoredSince("web", takenAt);
+    await ledger.checkFinal(["web"]);
+    expect(ledger.violations).toEqual([]);
+  });
+});
+
 test("convergence detects a replica whose process keeps exiting", async () => {
   await withFleet({}, async ({ world, ledger }) => {
     await world.until(() => difference(world, ledger, ["web"]) === undefined, 10_000);

@@ -178,7 +178,9 @@ export class WriteLedger {
         requests: new Map(),
       };
       this.#seen.set(record.group, seen);
-      if (seen.state.index >= state.index && seen.requests.size > 0) continue;
+      // After a restore, a deletion can have a lower index than the entries that were lost.
+      const hasEnded = seen.state.status === "active" && state.status !== "active";
+      if (seen.state.index >= state.index && seen.requests.size > 0 && !hasEnded) continue;
       seen.state = state;
       seen.record = record;
       for (const [id, response] of state.requests) {
