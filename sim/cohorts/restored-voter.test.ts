@@ -11,7 +11,9 @@ import { seeds } from "../../test/rounds.ts";
 import { WatchClient } from "../checkers/watch.ts";
 import { Jobs } from "../deployments/jobs-fleet.ts";
 import { key, OneVolume, plainSpec, replicatedSpec } from "../storage/one-volume.ts";
+import { hasLostQuorum } from "../workloads/confirming-operator.ts";
 import { isolate } from "../workloads/exclusive.ts";
+import { templateOf } from "../workloads/profile.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
 let requests = 0;
@@ -524,3 +526,40 @@ test("a machine whose snapshot is older than a store marks its answer, and creat
   await world.run(30_000);
   expect(await read()).toMatchObject({ ok: true });
 });
+
+test.each(["a store", "an exclusive deployment"])(
+  "%s with one lost and one emptied voter advises the confirmation, which recovers it",
+  async (kind) => {
+    await using fleet = await OneVolume.empty({ seed: 1, nodes: 3, recoverAfterMs: 5_000 });
+    const { world } = fleet;
+    await world.run(12_000);
+    const restores = new Map(world.nodes.map((node) => [node, snapshot(world, node)]));
+    const change = async (node: SimulatedNode): Promise<unknown> => {
+      if (kind === "a store") return tryPut(world, node, "first");
+      const spec: DeploymentSpec = {
+        ...key,
+        replicas: 0,
+        guarantee: "exclusive",
+        template: templateOf("web", 0),
+      };
+      const options = { requestId: `w${++requests}`, createOnly: false };
+      return world.settle(defined(node.agent, "an agent").deployments.declare(spec, options), 40_000);
+    };
+    expect(await change(world.node(1))).toMatchObject({ ok: true });
+    await world.run(2_000);
+    const [lost, restored, intact] = leaderFirst(world);
+    world.destroy(lost);
+    restores.get(restored)?.();
+    await world.startAgent(restored);
+    await world.run(30_000);
+    expect(await change(intact)).toMatchObject({
+      error: { code: "no-steward", helps: expect.arrayContaining([{ kind: "confirm-off" }]) },
+    });
+    expect(hasLostQuorum(world)).toBe(true);
+
+    await world.settle(defined(intact.agent, "an agent").fleet.confirmOff(), 30_000);
+    await world.run(30_000);
+    expect(hasLostQuorum(world)).toBe(false);
+    expect(await change(intact)).toMatchObject({ ok: true });
+  },
+);

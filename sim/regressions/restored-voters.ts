@@ -123,4 +123,11 @@ export const restoredVoters: readonly Regression[] = [
     " || this.#isLost(had)",
     "",
   ),
+  row(
+    "a cohort with one lost and one emptied voter advises only a retry",
+    "one lost and one emptied voter",
+    "node/cohorts/routing/no-leader.ts",
+    "if (down.length === 0) return retry;",
+    "return retry;",
+  ),
 ];

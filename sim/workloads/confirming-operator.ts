@@ -1,4 +1,4 @@
-/** The operator who follows the advice of `ps` for a single writer or an attempt whose machine is gone for good. */
+/** The operator who confirms that a machine is off, if a single writer, an attempt or a cohort waits for that. */
 import { isOpenAttempt } from "../../src/core/cohort/leader/awaited-nodes.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import type { World } from "../world/world.ts";
@@ -27,4 +27,24 @@ export class ConfirmingOperator {
     this.#isConfirming = true;
     void agent.fleet.confirmOff().finally(() => (this.#isConfirming = false));
   }
+}
+
+/**
+ * Returns whether an exclusive deployment or a store has a voter that is gone, and no majority of voters with its
+ * log. Only a confirmation ends its wait (invariant A8). `name` limits the search to one cohort.
+ */
+export function hasLostQuorum({ nodes, live }: World, name?: string): boolean {
+  const members = live.flatMap(({ id, agent }) => (agent?.cohorts() ?? []).map((member) => ({ id, member })));
+  return members.some(({ member }) => {
+    const { state, id: group } = member;
+    if (state?.status !== "active" || state.spec.guarantee !== "exclusive") return false;
+    if (name !== undefined && state.spec.name !== name) return false;
+    const { voters } = member.status();
+    const holders = members.filter(
+      (one) => voters.includes(one.id) && one.member.id === group && one.member.state !== undefined,
+    );
+    return (
+      holders.length <= voters.length / 2 && nodes.some(({ id, isGone }) => isGone && voters.includes(id))
+    );
+  });
 }

@@ -14,6 +14,7 @@ import { FailedWriteChecker } from "../checkers/failed-writes.ts";
 import { LogReader } from "../checkers/logs.ts";
 import { StoreChecker } from "../checkers/stores.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+import { hasLostQuorum } from "./confirming-operator.ts";
 import { injectFault, type FleetShape } from "./exclusive.ts";
 import { HistoryChecker } from "../checkers/history.ts";
 import { checkDeadline } from "../checkers/deadline.ts";
@@ -69,13 +70,15 @@ export class StoreClients {
     }
   }
 
-  /** Recovers a store that has no copy left after a restore, as the errors advise. Returns false if it has one. */
+  /** Recovers a store that a restore has left without a copy or a quorum, as the errors advise. Returns whether it did. */
   async recoverIfLost(): Promise<boolean> {
     const { world } = this;
     const hasCopy = ({ agent }: SimulatedNode): boolean =>
       agent?.cohorts().some(({ state }) => state?.spec.name === StoreClients.cohort) === true;
     const agent = world.live[0]?.agent;
-    if (agent === undefined || world.live.some(hasCopy)) return false;
+    // With automatic recovery, the confirmation alone must bring back a store that has a copy.
+    const isWaiting = world.options.recoverAfterMs === undefined && hasLostQuorum(world, StoreClients.cohort);
+    if (agent === undefined || (world.live.some(hasCopy) && !isWaiting)) return false;
     await world.settle(agent.stores.recover(store, { lostAreOff: true, evenEmpty: true }), 30_000);
     return true;
   }

@@ -34,7 +34,7 @@ import { MovingTags } from "./moving-tags.ts";
 import type { Feature } from "./features.ts";
 import { isFailing, profileOf, type Profile } from "./profile.ts";
 import { StoreClients } from "./stores.ts";
-import { ConfirmingOperator } from "./confirming-operator.ts";
+import { ConfirmingOperator, hasLostQuorum } from "./confirming-operator.ts";
 import { Users } from "./users.ts";
 import { staleFiles } from "./extra-fields.ts";
 import { HistoryChecker } from "../checkers/history.ts";
@@ -347,6 +347,7 @@ class Storm {
       this.#runChecks();
       return this.#deployments.filter((name) => this.#needsRecovery(name));
     };
+    await this.#confirmLostVoters();
     if (world.options.recoverAfterMs !== undefined && leaderless().length === 0) return;
     // Members of superseded cohorts hide a lost cohort until the next scan removes them.
     const scannedAt = world.clock.now() + scanIntervalMs;
@@ -360,6 +361,15 @@ class Storm {
       );
       world.trace(`recover ${name}: ${JSON.stringify(outcome)}`);
     }
+  }
+
+  /** Runs `muster recover --lost-are-off` if a destroyed voter and the restored one have left no quorum. */
+  async #confirmLostVoters(): Promise<void> {
+    const world = this.#world;
+    if (!hasLostQuorum(world)) return;
+    const hasQuorum = await world.until(() => (this.#runChecks(), !hasLostQuorum(world)), electionMs, stepMs);
+    if (isExempt("recovery by hand after a restore", !hasQuorum))
+      await world.settle(defined(world.live[0]?.agent, "an agent").fleet.confirmOff(), electionMs);
   }
 
   /** Returns the problem if the store's clients make no progress, even after the remedies that errors advise. */

@@ -12,6 +12,7 @@ import {
   type StoreKey,
 } from "../../model/storage/store.ts";
 import type { RouteFailure } from "../cohorts/routing/leader-route.ts";
+import { retryAdvice } from "../cohorts/routing/no-leader.ts";
 import { areLostVotersOff, nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 
 export function noStore(store: StoreKey): Problem {
@@ -90,20 +91,23 @@ export function noResponseProblem(
   if (isStale && !mayBeDone && hasMajority(record, view))
     return { ...movedStore(storeKeyOf(record)), code: "no-steward" };
   const marked = (problem: Problem): Problem => (mayBeDone ? withUnknownOutcome(problem) : problem);
-  if (hasMajority(record, view))
+  // With the confirmation, a store still waits if it has no copy, or if automatic recovery is off.
+  const isConfirmed = areLostVotersOff(view, record.voters);
+  const recover = advise`bring a voter back; or make sure that the unreachable voters are powered off, then give up ${recoveryLoss(record)}: ${isConfirmed ? { kind: "recover-store", store } : { kind: "confirm-off" }}`;
+  if (hasMajority(record, view)) {
+    const retry = mayBeDone ? "read the value before you repeat the write" : "try again in a moment";
     return marked({
       code: "no-steward",
       message: `the machines of the store ${store} did not respond in time`,
-      next: mayBeDone ? "read the value before you repeat the write" : "try again in a moment",
+      ...retryAdvice(record, view, { next: retry }, recover),
     });
+  }
   const voters = record.voters.map(
     (id) => `${nodeNameOf(view, id)} is ${view.member(id)?.status ?? "unknown"}`,
   );
-  // With the confirmation, a store still waits if it has no copy, or if automatic recovery is off.
-  const isConfirmed = areLostVotersOff(view, record.voters);
   return marked({
     code: "no-quorum",
     message: `the store ${store} has no quorum: too few of its Raft voters respond (${voters.join(", ")})`,
-    ...advise`bring a voter back; or make sure that the unreachable voters are powered off, then give up ${recoveryLoss(record)}: ${isConfirmed ? { kind: "recover-store", store } : { kind: "confirm-off" }}`,
+    ...recover,
   });
 }

@@ -1,6 +1,6 @@
 /** Errors and fallback views for a cohort whose leader does not respond. */
 import { advise, briefly } from "../../../model/problems/advice-text.ts";
-import type { Advice } from "../../../model/problems/advice.ts";
+import type { Advice, Advised } from "../../../model/problems/advice.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { shortId, type NodeId } from "../../../model/ids.ts";
 import { withUnknownOutcome, type Problem } from "../../../model/problems/problem.ts";
@@ -8,7 +8,7 @@ import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { UnknownDeployment } from "../../../model/deployment/listed-deployment.ts";
 import type { RouteFailure } from "./leader-route.ts";
-import { areLostVotersOff, nodeNameOf, type FleetView } from "../views/deployment-views.ts";
+import { areLostVotersOff, mayRespond, nodeNameOf, type FleetView } from "../views/deployment-views.ts";
 
 /**
  * Returns a view built from the cohort record alone, for a deployment whose cohort members do not respond.
@@ -57,6 +57,7 @@ export function noLeaderProblem(
   const up = record.voters.filter((id) => view.member(id)?.status === "alive").length;
   const needed = Math.floor(record.voters.length / 2) + 1;
   const code = up < needed ? "no-quorum" : "no-steward";
+  const remedy = advise`bring a voter back, or ${recover}`;
   const reasons = [...tried].map(([id, reason]) => `${nodeNameOf(view, id)}: ${reason}`).join("; ");
   return marked({
     code,
@@ -65,9 +66,19 @@ export function noLeaderProblem(
         ? `${record.namespace}/${record.name} cannot be changed: ${up} of its ${record.voters.length} voters ${up === 1 ? "is" : "are"} up, and a quorum needs ${needed} (${formatVoters(record, view)})`
         : `no leader of ${record.namespace}/${record.name} responded in time${reasons === "" ? "" : ` (${reasons})`}`,
     ...(code === "no-quorum"
-      ? advise`bring a voter back, or ${recover}; ${mayBeDone ? check : "existing replicas keep running"}`
-      : advise`${mayBeDone ? check : "try again in a moment"}`),
+      ? advise`${remedy}; ${mayBeDone ? check : "existing replicas keep running"}`
+      : retryAdvice(record, view, mayBeDone ? check : { next: "try again in a moment" }, remedy)),
   });
+}
+
+/**
+ * Returns the advice for a cohort that has no leader although most voters are up. If a voter is down and another
+ * has lost its log, no retry helps, so the advice then includes the remedy for quorum loss.
+ */
+export function retryAdvice(record: CohortRecord, view: FleetView, retry: Advised, remedy: Advised): Advised {
+  const down = record.voters.filter((id) => !mayRespond(view, id)).map((id) => nodeNameOf(view, id));
+  if (down.length === 0) return retry;
+  return advise`${retry}; if the error persists, there is no quorum without ${down.join(", ")}, so ${remedy}`;
 }
 
 /** Returns the command that recovers an exclusive deployment. The confirmation alone gives up no volume's writes. */
