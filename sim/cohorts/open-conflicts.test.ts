@@ -302,6 +302,23 @@ test("a held update that loses to a deletion is a warning of its machine", async
   });
 });
 
+test.each(["during", "before"])(
+  "a pause %s a partition is a warning of its machine only if the deletion has missed it",
+  async (when) => {
+    await inFleet(3, async (fleet) => {
+      const pause = (node: SimulatedNode) =>
+        accepted(fleet, agentOf(node).deployments.steer(key, { kind: "pause" }, { requestId: "pause" }));
+      await fleet.write("declare");
+      if (when === "before") await pause(fleet.world.node(1));
+      await duringPartition(fleet, async (majority, minority) => {
+        if (when === "during") await pause(minority);
+        await fleet.write("delete", majority);
+      });
+      expect(warnedMachines(fleet)).toEqual(when === "during" ? [fleet.world.node(3).name] : []);
+    });
+  },
+);
+
 test("a report that no leader takes is a warning, and is sent again after a restart", async () => {
   await inFleet(3, async (fleet) => {
     const { world } = fleet;

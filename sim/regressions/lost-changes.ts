@@ -5,6 +5,18 @@ const testFile = "./sim/cohorts/lost-changes.test.ts";
 
 export const lostChanges: readonly Regression[] = [
   {
+    bug: "a pause that loses to a deletion raises no warning",
+    patches: [
+      {
+        file: "node/bootstrap/unmerged-changes.ts",
+        original: ': actor === "user" &&',
+        replacement: ": false &&",
+      },
+    ],
+    testFile: "./sim/cohorts/open-conflicts.test.ts",
+    testName: "a pause during a partition",
+  },
+  {
     bug: "a deletion that loses a merge after a minute leaves no conflict",
     patches: [
       {

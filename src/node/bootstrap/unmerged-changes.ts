@@ -14,6 +14,7 @@ import {
 } from "../../model/cohort/ancestry.ts";
 import type { Ancestor, CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { LostChange } from "../../model/cohort/conflict.ts";
+import type { HistoryEvent } from "../../model/cohort/event.ts";
 import { isDeployment } from "../../model/deployment/workload.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { epochOf, type GroupId } from "../../model/ids.ts";
@@ -41,13 +42,16 @@ export function reportUnmerged(ports: ProposingPorts, group: GroupId, winner: Co
   else if (isChangedAfterFork(state, member.record, winner)) {
     if (isDeployment(winner) && !winner.deleted) reportLost(ports, spec, winner, lostSpec(spec, 0));
     else keepDiscarded(ports, state);
-  } else if (held !== undefined) {
-    warn(
-      "an update that was waiting for its dependencies on this side of a partition may have been discarded",
-      discardedSpecFields(held.spec),
-    );
-    // The deletion cannot have known an update that was accepted by a lineage of which it has no record.
-    const { epoch = 0 } = state.history.findLast(({ kind }) => kind === "held") ?? {};
+  } else {
+    if (held !== undefined)
+      warn(
+        "an update that was waiting for its dependencies on this side of a partition may have been discarded",
+        discardedSpecFields(held.spec),
+      );
+    // The deletion cannot have known a request that was accepted by a lineage of which it has no record.
+    const isLost = ({ kind, actor }: HistoryEvent): boolean =>
+      kind === "held" ? held !== undefined : actor === "user" && (kind === "paused" || kind === "resumed");
+    const { epoch = 0 } = state.history.findLast(isLost) ?? {};
     const isKnown = predecessorsOf(winner).some((one) => one.group === group);
     if (!isKnown && state.relations !== undefined && epoch >= epochOf(group)) keepDiscarded(ports, state);
   }
