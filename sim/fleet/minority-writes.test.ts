@@ -1,8 +1,5 @@
 /** Commands and requests that change something, on a machine that reaches half of the fleet or less. */
 import { afterEach, expect, test } from "bun:test";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { runAgainst, type CliResult } from "../../src/cli/testing/cli-harness.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { rootCaller, type Caller } from "../../src/model/permissions/caller.ts";
@@ -10,17 +7,10 @@ import { programCaller } from "../../src/model/permissions/program.ts";
 import { outcomeOf } from "../../src/model/problems/problem.ts";
 import { minorityRules } from "../../src/server/http/minority-writes.ts";
 import { endpoints } from "../../src/server/routes.ts";
-import { InProcess } from "../backups/in-process.ts";
-import { agentOf, bootWorld, closeWorld, codeOf, world } from "../storage/harness.ts";
+import { agentOf, codeOf, world } from "../storage/harness.ts";
+import { bootForCommands, closeCommands, fileOf, process } from "./command-harness.ts";
 
-let process: InProcess;
-let directory: string;
-
-afterEach(async () => {
-  process[Symbol.dispose]();
-  rmSync(directory, { recursive: true });
-  await closeWorld();
-});
+afterEach(closeCommands);
 
 const key = { namespace: "default", name: "web" };
 const editor: Caller = { name: "eve", role: "editor" };
@@ -39,9 +29,7 @@ async function must(node: number, words: string, caller?: Caller): Promise<strin
 }
 
 function applying(name: string, ...manifests: readonly object[]): string {
-  const path = join(directory, `${name}.yaml`);
-  writeFileSync(path, manifests.map((one) => JSON.stringify(one)).join("\n---\n"));
-  return `apply -f ${path}`;
+  return `apply -f ${fileOf(name, ...manifests)}`;
 }
 
 const release = (name: string): string =>
@@ -71,9 +59,7 @@ const objects = (value: string): string =>
   );
 
 async function boot(nodes: number): Promise<void> {
-  await bootWorld({ seed: 1, nodes, recoverAfterMs: 5_000 });
-  process = new InProcess([world]);
-  directory = mkdtempSync(join(tmpdir(), "muster-minority-"));
+  await bootForCommands({ seed: 1, nodes, recoverAfterMs: 5_000 });
   await process.run(13_000);
   await must(1, `${release("zero")} --wait`);
   await must(1, `${release("one")} --wait`);

@@ -1,7 +1,6 @@
 /** The answers of the API and of commands on a machine that is cut off. */
 import { afterEach, expect, spyOn, test } from "bun:test";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { DashboardState } from "../../src/addons/ui/state/dashboard-state.ts";
 import { viewModelOf } from "../../src/addons/ui/state/view-model.ts";
@@ -16,18 +15,11 @@ import { rootCaller, type Caller } from "../../src/model/permissions/caller.ts";
 import { createFleet } from "../../src/node/identity/bootstrap-fleet.ts";
 import { saveIdentity } from "../../src/node/identity/identity.ts";
 import { endpoints } from "../../src/server/routes.ts";
-import { InProcess } from "../backups/in-process.ts";
-import { agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
+import { agentOf, world } from "../storage/harness.ts";
 import type { SimulatedNode, WorldOptions } from "../world/world.ts";
+import { bootForCommands, closeCommands, directory, fileOf, process } from "./command-harness.ts";
 
-let process: InProcess;
-let directory: string;
-
-afterEach(async () => {
-  process[Symbol.dispose]();
-  rmSync(directory, { recursive: true });
-  await closeWorld();
-});
+afterEach(closeCommands);
 
 const socketOf = (node: SimulatedNode, caller: Caller = rootCaller): string =>
   process.listen(agentOf(node), caller, () => true);
@@ -40,20 +32,12 @@ async function must(node: SimulatedNode, words: string, input?: string): Promise
   expect(await muster(node, words, input)).toMatchObject({ code: 0 });
 }
 
-function fileOf(name: string, ...manifests: readonly object[]): string {
-  const path = join(directory, `${name}.yaml`);
-  writeFileSync(path, manifests.map((one) => JSON.stringify(one)).join("\n---\n"));
-  return path;
-}
-
 const web = { name: "web", image: "web", replicas: 3, env: { PASSWORD: { from: "password" } } };
 const job = { name: "nightly", image: "web", job: { schedule: "0 0 1 1 *" } };
 
 /** Starts three machines by default, and returns the first and the last. */
 async function bootEmpty(options: Partial<WorldOptions>) {
-  directory = mkdtempSync(join(tmpdir(), "muster-stale-"));
-  await bootWorld({ seed: 1, nodes: 3, ...options });
-  process = new InProcess([world]);
+  await bootForCommands({ seed: 1, nodes: 3, ...options });
   return { first: world.node(1), last: world.node(world.nodes.length) };
 }
 
