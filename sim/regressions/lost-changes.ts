@@ -14,7 +14,7 @@ export const lostChanges: readonly Regression[] = [
       },
     ],
     testFile: "./sim/cohorts/open-conflicts.test.ts",
-    testName: "a pause during a partition",
+    testName: "only if the deletion has missed it",
   },
   {
     bug: "a deletion that loses a merge after a minute leaves no conflict",

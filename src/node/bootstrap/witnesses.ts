@@ -169,7 +169,7 @@ async function withRemembered(
 export function serveWitnesses({ peers, discovery }: WitnessPorts): void {
   discovery.serve(
     methods.cohortOf,
-    ({ group, stopped, witnesses = [] }) => (group ?? stopped) !== undefined || witnesses.length > 0,
+    ({ group, stopped = [], witnesses = [] }) => group !== undefined || stopped.length + witnesses.length > 0,
   );
   peers.handle(forwarded.witnesses, (_from, key) => {
     const ids = discovery.sample().flatMap(({ id, status }) => (status === "left" ? [] : id));

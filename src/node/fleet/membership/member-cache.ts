@@ -26,7 +26,7 @@ export const cachedMemberSchema = v.object({
 });
 type CachedMember = MemberRecord & { readonly isDropped?: boolean };
 
-/** Returns whether an earlier agent run had dropped the cached member from its member list. 0.5.0 stores no flag. */
+/** Returns whether an earlier agent run had dropped the cached member from its member list. Old records lack the flag. */
 export function isDropped(member: CachedMember): boolean {
   return member.isDropped ?? (member.status === "dead" && member.meta.isRestarting === undefined);
 }

@@ -14,7 +14,7 @@ import {
   withSeen,
 } from "../../../core/membership/witness-list.ts";
 import { mayAdmit } from "../../../core/membership/witness-quorum.ts";
-import { isUp, type MemberRecord } from "../../../model/fleet/member.ts";
+import { isAgentStopped, isUp, type MemberRecord } from "../../../model/fleet/member.ts";
 import type { Reservation, Witness } from "../../../model/fleet/witness.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { witnessListSchema } from "../../../wire/membership/witnesses.ts";
@@ -95,6 +95,12 @@ export class WitnessList {
   /** Returns the listed machines that are dead. */
   absent(): readonly Witness[] {
     return (this.stored() ?? []).filter(({ id }) => this.#deadSince.has(id));
+  }
+
+  /** Returns the machines, listed or not, whose agents have stopped and left their containers running. */
+  stopped(): readonly Pick<Witness, "id" | "name">[] {
+    const members = this.#ports.membership.knownNodes();
+    return members.filter(isAgentStopped).map(({ id, name }) => ({ id, name }));
   }
 
   /** Returns the listed machines that the member list has dropped, unless they are confirmed to be off. */

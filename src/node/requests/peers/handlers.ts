@@ -27,7 +27,6 @@ import { LateHandover } from "../../promises/late-handover.ts";
 import { waitForSecondCopy } from "../../cohorts/raft/second-copy.ts";
 import { followHistory } from "../../cohorts/history/history-stream.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
-import { isAgentStopped } from "../../../model/fleet/member.ts";
 import type { WitnessList } from "../../fleet/witnesses/witness-list.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { CohortMember } from "../../cohorts/cohort-member.ts";
@@ -54,14 +53,14 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly promiseTable: PromiseTableDriver;
   readonly cohortMembers: CohortMembers;
   readonly directory: Pick<Directory, "held">;
-  readonly witnessList: Pick<WitnessList, "absent" | "stored">;
+  readonly witnessList: Pick<WitnessList, "absent" | "stopped" | "stored">;
   readonly reservations: Pick<Reservations, "add" | "of">;
   readonly reporter: Reporter;
   readonly view: FleetView;
   readonly logger: Logger;
   readonly ownPromises: () => Promise<readonly PromiseView[]>;
   readonly cohortRecordOf: (deployment: string) => Promise<CohortRecord | undefined>;
-  readonly membership: OffersPorts["membership"] & Pick<Membership, "knownNodes" | "newcomer">;
+  readonly membership: OffersPorts["membership"] & Pick<Membership, "newcomer">;
   readonly ancestors: Ancestors;
   readonly standbyCopies: Pick<StandbyCopies, "keep">;
   readonly recovery: Pick<Recovery, "outranked">;
@@ -151,8 +150,7 @@ function installCohortHandlers(ports: HandlerPorts): void {
     const known = record === undefined || record.deleted ? {} : { group: record.group };
     const witnesses = wanted && (wanted === "all" ? ports.witnessList.stored() : ports.witnessList.absent());
     const reserved = reservations.length === 0 ? {} : { reservations };
-    const members = wanted === "absent" ? ports.membership.knownNodes().filter(isAgentStopped) : [];
-    const stopped = members.length === 0 ? {} : { stopped: members.map(({ id, name }) => ({ id, name })) };
+    const stopped = wanted === "absent" ? { stopped: ports.witnessList.stopped() } : {};
     return { ...known, ...isNew, ...reserved, ...stopped, ...(witnesses && { witnesses: [...witnesses] }) };
   });
   peers.handle(methods.report, async (from, { group, reports }) => {
