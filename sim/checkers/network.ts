@@ -5,6 +5,7 @@
  * - N2: after convergence, every node reaches all others and has its own address block. Each service on a
  *   node has exactly the deployment's ready replicas and its allow list. A service with a published port or
  *   an alias exists on every node. All nodes agree on the open namespaces and the private deployments.
+ *   While an update changes a port's number, a service has only the replicas that use the routed number.
  *   Clients wait only for a deployment that may sleep.
  *   With a partial view, a service and its `private` must exist on the nodes with a replica. A node reaches the
  *   replicas of its services, and the nodes of those replicas reach that node.
@@ -12,6 +13,7 @@
 import { callersOf } from "../../src/model/deployment/programs.ts";
 import { endpointsOf } from "../../src/core/cohort/endpoints.ts";
 import { isRunning, type CohortState } from "../../src/core/cohort/state.ts";
+import { withCommonPorts } from "../../src/core/cohort/versions/renumbered-ports.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
 import type { OverlayReplica } from "../../src/ports/overlay.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
@@ -133,7 +135,7 @@ interface Wanted {
 function servedBy(world: World, state: CohortState | undefined): readonly (readonly [string, Wanted])[] {
   if (state === undefined) return [];
   const live = new Set(world.live.map(({ id }) => id));
-  const replicas = [...state.promises.values()]
+  const replicas = [...withCommonPorts(state).promises.values()]
     .filter((promise) => isRunning(promise) && live.has(promise.node))
     .map(({ replica, node, network }) => `${replica} ${node} ${network?.ipv4}`);
   const { aliases = [], template, private: isPrivate = false } = state.spec;
