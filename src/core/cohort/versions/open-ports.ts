@@ -1,5 +1,6 @@
 /** Records the TCP ports that all replicas of a version have opened, so that the next version can be required to open them. */
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
+import { awardedHash } from "../../../model/deployment/spec-version.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import { outdatedNodeNames } from "../fleet.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
@@ -9,6 +10,11 @@ import { namedRoutes } from "./port-routes.ts";
 
 export function openPortsOf({ openPorts }: CohortState, hash: string): readonly number[] {
   return openPorts?.find(({ templateHash }) => templateHash === hash)?.ports ?? [];
+}
+
+/** A replica with another image digest still belongs to the version that it was awarded. */
+function versionOf({ templateHash }: { readonly templateHash: string }): string {
+  return awardedHash(templateHash);
 }
 
 export class OpenPorts {
@@ -27,7 +33,7 @@ export class OpenPorts {
    */
   missing({ state, fleet }: LeaderStep): VersionPorts | undefined {
     for (const id of this.#reported.keys()) if (!state.promises.has(id)) this.#reported.delete(id);
-    const versions = Map.groupBy(state.promises.values().filter(isRunning), (one) => one.templateHash);
+    const versions = Map.groupBy(state.promises.values().filter(isRunning), versionOf);
     for (const [templateHash, replicas] of versions) {
       const lacksCapacity =
         versions.size === 1 && templateHash === state.templateHash && state.unplaced.key !== "";
@@ -47,9 +53,7 @@ export class OpenPorts {
 }
 
 export function applyOpenPorts(draft: Draft, opened: VersionPorts): void {
-  const kept = new Set(
-    [draft, ...draft.promises.values(), ...(draft.rollout?.former ?? [])].map((one) => one.templateHash),
-  );
+  const kept = new Set([draft, ...draft.promises.values(), ...(draft.rollout?.former ?? [])].map(versionOf));
   const known = draft.openPorts?.find(({ templateHash }) => templateHash === opened.templateHash);
   kept.delete(opened.templateHash);
   draft.openPorts = [

@@ -1,5 +1,6 @@
 /** Updates that change a container port's number, so that old and new replicas serve a client on different ports. */
 import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { awardedHash } from "../../../model/deployment/spec-version.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { openPortsOf } from "./open-ports.ts";
@@ -15,7 +16,7 @@ type Numbers = ReadonlyMap<number, number>;
 export function withCommonPorts(state: CohortState): CohortState {
   if (state.templates.size === 1) return state;
   const numbers = new Map(
-    state.templates.entries().map(([hash, old]) => [hash, oldNumbers(state, hash, old)]),
+    state.templates.entries().map(([hash, old]) => [hash, oldNumbers(state, awardedHash(hash), old)]),
   );
   if (numbers.values().every(({ size }) => size === 0)) return state;
   const keyOf = ({ templateHash }: PromiseRecord): string => [...(numbers.get(templateHash) ?? [])].join();
