@@ -3,6 +3,7 @@
  * roll back to for as long as the new version can still fail.
  */
 import { expect, test } from "bun:test";
+import { versionWorks } from "../../src/client/waiting/working.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { ReplicaTemplate } from "../../src/model/deployment/spec.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
@@ -91,4 +92,28 @@ test("a recovered version that never ran is no target for a rollback", async () 
 test("a failing version is rolled back if it was applied before the recovered version ran again", async () => {
   const { spec } = await afterTheLoss(templateOf("web", 2), 20_000, failingTemplate());
   expect(spec.template).toEqual(templateOf("web", 2));
+});
+
+test("a recovered version gets its whole trial", async () => {
+  const world = new World({ seed: 3, nodes: 5, link: lanLink, ...options });
+  try {
+    await world.boot();
+    await declare(world, templateOf("web", 1), "first");
+    await world.run(15_000);
+    for (const node of world.live) if (node.agent?.cohorts().length !== 0) world.powerOff(node);
+    const isRunning = (): boolean =>
+      world.live.some(({ agent }) => agent?.cohorts().some(({ isLeader }) => isLeader)) &&
+      world.running().length === 1;
+    expect(await world.until(isRunning, 60_000)).toBe(true);
+    const works = async (): Promise<boolean> => {
+      const response = await world.settle(deploymentsOf(world).inspect(key), 10_000);
+      return versionWorks(defined(response?.ok === true ? response.value : undefined, "a view"));
+    };
+    await world.run(3_000);
+    expect(await works()).toBe(false);
+    await world.run(5_000);
+    expect(await works()).toBe(true);
+  } finally {
+    await world.close();
+  }
 });

@@ -96,8 +96,8 @@ export class TrialStatus {
 
   #lengthOf(state: CohortState, { since, firstSeenAt, hasEverRelapsed }: Observation): number {
     const { spec, rollout, templateHash } = state;
-    // A rollback and a recovery restore a version that is presumed to work.
-    const isRestored = isReturn(rollout, templateHash) || rollout?.isRecovered === true;
+    // A rollback restores a version that is presumed to work.
+    const isRestored = isReturn(rollout, templateHash);
     if (this.#isUnderWay(state) && !isRestored) return trialMsOf(spec, this.#trialMs, hasEverRelapsed);
     if (isFullyProbed(spec)) return 0;
     const trialMs = Math.min(this.#trialMs, trialMsOf(spec));
