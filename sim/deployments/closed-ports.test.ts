@@ -252,3 +252,15 @@ test("a new leader does not pass a first version with a closed port", async () =
   await world.run(15_000);
   expect(versionWorks(await inspect())).toBe(false);
 });
+
+test("a first version with a closed port is no target for a rollback, and its successor must open the port", async () => {
+  await boot();
+  await release([published(80)], [8_080]);
+  await release([published(80)], [8_080]);
+  await world.run(60_000);
+  expect(versionWorks(await inspect())).toBe(false);
+  await release([published(80)], [80]);
+  const view = await inspect();
+  expect(view.rollout?.former.map(({ outcome }) => outcome)).toEqual(["replaced", "replaced"]);
+  expect(versionWorks(view)).toBe(true);
+});

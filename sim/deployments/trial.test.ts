@@ -104,3 +104,45 @@ test("a failover starts no trial of a version that works", async () => {
   await powerOffLeader();
   expect(await timeUntilWorking()).toBeLessThan(500);
 });
+
+const outcomes = async () => (await inspect()).rollout?.former.map(({ outcome }) => outcome);
+
+test("a first version that is replaced during a faultless trial stays the fallback", async () => {
+  await start("web");
+  while (!runsCurrentVersion(await inspect())) await world.run(100);
+  await update("web");
+  expect(await outcomes()).toEqual(["ran"]);
+});
+
+test("a crashing first or second version is no target for a rollback, even if it is up when it is replaced", async () => {
+  await start("job");
+  for (const image of ["job", "web"] as const) {
+    await world.run(4_000);
+    while (!runsCurrentVersion(await inspect())) await world.run(100);
+    await update(image);
+  }
+  expect(await outcomes()).toEqual(["replaced", "replaced"]);
+});
+
+test("a version that a held update replaces during its trial is no target for a rollback", async () => {
+  await start("web");
+  const { spec } = await inspect();
+  const { deployments } = agent();
+  const db = { ...spec, ...keyOf("db") };
+  const { templateHash, epoch, index } = await resultOf(
+    deployments.declare(db, { requestId: "db", createOnly: false }),
+  );
+  await world.run(15_000);
+  await update("job");
+  while (!runsCurrentVersion(await inspect())) await world.run(100);
+  const name = `${db.namespace}/db` as const;
+  const held = {
+    ...spec,
+    template: { ...spec.template, stopTimeoutMs: 2_000 },
+    after: { [name]: "ready" },
+  } as const;
+  const afterVersions = { [name]: { templateHash, epoch, index } };
+  await resultOf(deployments.declare(held, { requestId: "held", createOnly: false, afterVersions }));
+  await world.run(15_000);
+  expect(await outcomes()).toEqual(["ran", "replaced"]);
+});

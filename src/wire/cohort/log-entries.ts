@@ -397,6 +397,7 @@ export const cohortCommandSchema = byKind([
     reached: v.array(textSchema),
     reasons: v.array(causeSchema),
     failure: v.exactOptional(causeSchema),
+    isUntried: request.isUntried,
   }),
   v.object({ ...stamp, kind: v.literal("voters-changed"), voters: v.array(idSchema) }),
 ]);

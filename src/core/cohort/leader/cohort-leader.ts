@@ -129,7 +129,7 @@ export class CohortLeader {
       this.search,
       this.#reports,
       { advance: (step) => this.#inquireReturned(step) },
-      new HeldUpdateController(this.#dependencies),
+      new HeldUpdateController(this.#dependencies, (state) => this.trials.isUntried(state)),
       this.trials,
       new ReplicaController(options, {
         scheduler: this.#scheduler,

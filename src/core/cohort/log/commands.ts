@@ -318,6 +318,7 @@ export type LeaderChange =
       readonly reasons: readonly Cause[];
       /** Reason why the update is cancelled. */
       readonly failure?: Cause;
+      readonly isUntried?: true;
     }
   /** The Raft group's new set of voters. */
   | { readonly kind: "voters-changed"; readonly voters: readonly NodeId[] };

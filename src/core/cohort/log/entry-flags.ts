@@ -114,13 +114,12 @@ export function asLogged(
 
 /** Returns the flag of a change that may replace a version before the end of its trial. */
 export function trialFlag(
-  change: UserChange,
+  { kind }: Pick<UserChange, "kind"> | { readonly kind: "awaited" },
   isUntried: boolean,
   fleet: KnownFleet,
 ): Pick<RequestStamp, "isUntried"> {
-  return isUntried && hashingKinds.has(change.kind) && outdatedNodeNames(fleet, 7).length === 0
-    ? { isUntried }
-    : {};
+  const mayReplace = kind === "awaited" || hashingKinds.has(kind);
+  return isUntried && mayReplace && outdatedNodeNames(fleet, 7).length === 0 ? { isUntried } : {};
 }
 
 /** Returns the flags that open, decide and end conflicts. */

@@ -139,7 +139,7 @@ export function firstRollout(draft: Draft): Rollout {
   return {
     version: 1,
     declaredMs: draft.base.declaredMs,
-    isUnderWay: !isFullyRolledOut(draft, ran),
+    isUnderWay: draft.isUntried || !isFullyRolledOut(draft, ran),
     former: [],
   };
 }

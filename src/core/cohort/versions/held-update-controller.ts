@@ -9,6 +9,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
 import { missingMs, type DependencyTracker } from "../dependencies.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
+import { trialFlag } from "../log/entry-flags.ts";
 import { heldFor, waitingUpdate } from "./held-update.ts";
 
 /**
@@ -19,10 +20,12 @@ export const goneMs = 30_000;
 
 export class HeldUpdateController {
   readonly #dependencies: DependencyTracker;
+  readonly #isUntried: (state: LeaderStep["state"]) => boolean;
   #missingSince = new Map<string, Instant>();
   #deadline: Instant | undefined;
 
-  constructor(dependencies: DependencyTracker) {
+  constructor(dependencies: DependencyTracker, isUntried: (state: LeaderStep["state"]) => boolean) {
+    this.#isUntried = isUntried;
     this.#dependencies = dependencies;
   }
 
@@ -72,6 +75,7 @@ export class HeldUpdateController {
         reached,
         reasons,
         ...omitUndefined({ failure }),
+        ...trialFlag({ kind: "awaited" }, this.#isUntried(state), step.fleet),
       });
   }
 }

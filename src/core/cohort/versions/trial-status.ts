@@ -44,8 +44,12 @@ export class TrialStatus {
     this.#deadline = undefined;
     this.#observations = observationsOf(state, this.#observations, now);
     this.#isFirstProven ??= slotsThatRan(state.history, wallMs).size > 0 && !isUnreachable(state);
-    const isOpen = this.isOnFirstTrial(state) || this.isUntried(state);
-    if (!isOpen || isStopped(state.spec) || isUnreachable(state)) return;
+    if (state.job !== undefined || !this.#isUnderWay(state) || isStopped(state.spec)) return;
+    if (isUnreachable(state) || (state.rollout && state.rollout.version === this.#passedVersion)) return;
+    // Without an earlier working version, one replica's trial makes this version a target for a rollback.
+    const firstEnds = state.promises.values().map((one) => this.#endOf(state, one, this.#observations));
+    if (lastThatRan(state.rollout) === undefined && firstEnds.some((at) => at > -Infinity && at <= now))
+      this.#passedVersion = state.rollout?.version ?? 1;
     // Like an update, a first version stays under way for the trial's full length, even if its probes have passed.
     const leastMs = state.rollout === undefined ? trialMsOf(state.spec, this.#trialMs, true) : 0;
     const ends = rolledOutReplicas(step)?.flatMap((one) => [
@@ -58,14 +62,12 @@ export class TrialStatus {
     else this.#passedVersion = state.rollout.version;
   }
 
-  /** Returns whether an update has yet to pass its trial, so that an earlier version is the better rollback target. */
+  /** Returns whether the version has yet to pass its trial. The only possible fallback must also show a fault. */
   isUntried(state: CohortState | undefined): boolean {
-    const rollout = state?.job === undefined ? state?.rollout : undefined;
-    return (
-      rollout?.isUnderWay === true &&
-      rollout.version !== this.#passedVersion &&
-      lastThatRan(rollout) !== undefined
-    );
+    if (state === undefined || state.job !== undefined || !this.#isUnderWay(state)) return false;
+    if ((state.rollout?.version ?? 1) === this.#passedVersion) return false;
+    const hasCrashed = this.#observations.values().some(({ hasEverRelapsed }) => hasEverRelapsed);
+    return lastThatRan(state.rollout) !== undefined || hasCrashed || isUnreachable(state);
   }
 
   /** Returns whether the deployment's first version has yet to show that it works. */
