@@ -182,30 +182,9 @@ test("a minority accepts the work of an add-on, but no change by another program
   const own = clientOf(3, programCaller({ deployment: "default/web", replica: 0, api: "namespace" }));
   for (const write of [() => own.documents.put({ ...key, content: "text" }), () => own.delete(key)])
     expect(codeOf(await process.settle(outcomeOf<unknown>(write())))).toBe("no-quorum");
-  // A program scales itself only under a quota.
+  // The program's own scale gets past the minority check, to the check of its quota.
   expect(codeOf(await process.settle(outcomeOf(own.scale(key, 2))))).toBe("forbidden");
 });
-
-test.each(["default", "def*"])(
-  "a program in a minority scales itself within the quota of %s",
-  async (name) => {
-    await boot(3);
-    for (const words of ["delete agent", "delete nightly", "run web --name other"]) await must(1, words);
-    await must(1, `namespace quota ${name} --replicas 6`);
-    await process.run(5_000);
-    cutOff(3);
-    await process.run(15_000);
-    const scaleAs = async (deployment: string, api: "self" | "fleet", replicas: number): Promise<unknown> =>
-      process.settle(
-        outcomeOf(clientOf(3, programCaller({ deployment, replica: 0, api })).scale(key, replicas)),
-      );
-    for (const replicas of [2, 5])
-      expect(await scaleAs("default/web", "self", replicas)).toMatchObject({ ok: true });
-    expect(await scaleAs("default/web", "self", 6)).toMatchObject({ error: { code: "over-quota" } });
-    await scaleAs("default/web", "self", 2);
-    expect(await scaleAs("default/tool", "fleet", 3)).toMatchObject({ error: { code: "no-quorum" } });
-  },
-);
 
 test("one machine of two accepts changes, and says once that they may conflict", async () => {
   await boot(2);

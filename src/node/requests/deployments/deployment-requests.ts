@@ -383,9 +383,7 @@ export class DeploymentRequests implements DeploymentsApi {
 
   scale(key: DeploymentKey, replicas: number, options: WriteOptions): Promise<Written> {
     const change = { kind: "scale", replicas } as const;
-    // A program's name is that of its replica.
-    const isOwn = options.by?.startsWith(`${deploymentName(key)}/`) === true;
-    return this.change(key, options, change, { ...change, isOwn });
+    return this.change(key, options, change, change);
   }
 
   async steer(key: DeploymentKey, change: RolloutChange, options: WriteOptions): Promise<Written> {

@@ -90,19 +90,16 @@ export function witnessesOf(
 /**
  * Returns the names of the record's unresponsive witnesses, if too few responded to prove that the record is
  * absent. At least half of the witnesses must respond. Requiring a majority would make a two-node fleet
- * unusable while one machine is off. With `acceptsStale`, one witness is enough.
+ * unusable while one machine is off.
  */
 export function missingDirectoryNodes(
   discovery: LookUpPorts["discovery"],
   recordKey: string,
   read: Witnessed,
-  acceptsStale = false,
 ): readonly string[] {
   const witnesses = witnessesOf(discovery, recordKey, read);
   const silent = witnesses.filter(({ id }) => !read.respondents.includes(id));
-  const isEnough =
-    2 * silent.length <= witnesses.length || (acceptsStale && silent.length < witnesses.length);
-  return isEnough ? [] : silent.map(({ name }) => name).toSorted();
+  return 2 * silent.length <= witnesses.length ? [] : silent.map(({ name }) => name).toSorted();
 }
 
 /**

@@ -104,8 +104,7 @@ export async function namespaceUse(
     const index = indexRefOf(namespace);
     const { entries, ...read } = await ports.directory.get(index);
     for (const { id, isPresent } of entries) if (isPresent) namespaceById.set(id, namespace);
-    for (const name of missingDirectoryNodes(ports.discovery, index.key, read, scope.acceptsStale))
-      unreachable.add(name);
+    for (const name of missingDirectoryNodes(ports.discovery, index.key, read)) unreachable.add(name);
   });
   for (const { record } of await ports.cohortMembers.allCreated())
     if (selects(scope.selector, record.namespace) && isDeployment(record))

@@ -46,7 +46,7 @@ export interface QuotaGatePorts extends NamespaceUsePorts {
 /** The changes that can increase quota use. */
 export type GatedChange =
   | { readonly kind: "declare"; readonly spec: DeploymentSpec; readonly createOnly: boolean }
-  | { readonly kind: "scale"; readonly replicas: number; readonly isOwn: boolean }
+  | { readonly kind: "scale"; readonly replicas: number }
   | { readonly kind: "undo"; readonly to?: number };
 
 /** A quota with limits, as it applies to a request. */
@@ -94,8 +94,7 @@ export class QuotaGate {
       return this.#withStorage(limits, { demand: storage }, writeWithin);
     if (!grows(quota, before && useOf(before), useOf(wanted)))
       return writeWithin(new UseCount(before ? [before] : [], [], undefined));
-    const scope = { ...limits, acceptsStale: change.kind === "scale" && change.isOwn };
-    return this.#growing.run(selector, async () => writeWithin(await this.#count(scope, false)));
+    return this.#growing.run(selector, async () => writeWithin(await this.#count(limits, false)));
   }
 
   /**

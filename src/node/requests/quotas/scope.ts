@@ -13,8 +13,6 @@ export interface Scope {
   readonly selector: string;
   /** The namespace of the request. The deployments of all others are counted as `NAMESPACE/NAME`. */
   readonly home: string;
-  /** Counts the deployments that a minority knows, because a program cannot confirm that the others are off. */
-  readonly acceptsStale?: boolean;
 }
 
 export interface ScopePorts {
@@ -26,14 +24,14 @@ export interface ScopePorts {
 /** Returns the namespaces of a scope, and the unresponsive nodes that may know of further ones. */
 export async function namespacesIn(
   { directory, discovery, namespaces }: ScopePorts,
-  { selector, acceptsStale }: Scope,
+  { selector }: Scope,
 ): Promise<{ readonly names: readonly string[]; readonly unreachable: readonly string[] }> {
   if (!isPattern(selector)) return { names: [selector], unreachable: [] };
   const { entries, ...read } = await directory.get(namespacesRef);
   const all = new Set([...withoutFreed(entries), ...namespaces.existing].map(({ name }) => name));
   return {
     names: [...all].filter((name) => selects(selector, name)),
-    unreachable: missingDirectoryNodes(discovery, namespacesRef.key, read, acceptsStale),
+    unreachable: missingDirectoryNodes(discovery, namespacesRef.key, read),
   };
 }
 
