@@ -75,6 +75,40 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     await fleet.until(() => fleet.all.length === 1);
   });
 
+  test("a scale-down frees the machine that an unschedulable lower replica needs, and then waits for it", async () => {
+    const fleet = await Members.boot(seed);
+    const fields = { ...ordered, resources: { cpu: "3" } };
+    await fleet.start(3, fields);
+    await fleet.drain(fleet.nodeOf("db-0"));
+    await fleet.until(() => fleet.events.includes("db-0 ended"));
+    await fleet.apply(1, fields);
+    await fleet.until(() => fleet.events.includes("db-1 ended"));
+    expect(fleet.events.slice(2)).toEqual([
+      ...inTurn([2], "stops", "ended"),
+      ...inTurn([0], "starts", "ready"),
+      ...inTurn([1], "stops", "ended"),
+    ]);
+  });
+
+  test("a scale-down ends although no machine may run the remaining replica", async () => {
+    const fleet = await Members.boot(seed, 1);
+    await fleet.start(3, ordered);
+    await fleet.drain(world.node(1));
+    await fleet.apply(1, ordered);
+    await fleet.until(() => fleet.all.length === 0);
+  });
+
+  test.skipIf(!isLong)("a scale-down waits while a lower replica waits for its data", async () => {
+    const fleet = await Members.boot(seed);
+    const fields = { ...ordered, mounts: [{ volume: "data", target: "/data", perReplica: "true" }] };
+    await fleet.start(3, fields);
+    world.powerOff(fleet.nodeOf("db-0"));
+    await fleet.run(15_000);
+    await fleet.apply(1, fields);
+    await fleet.run(15_000);
+    expect(fleet.events).toEqual(["db-0 ended"]);
+  });
+
   test.skipIf(!isLong)("a new version replaces a first replica that never became ready", async () => {
     const fleet = await Members.boot(seed);
     fleet.isHealthy = () => fleet.all[0]?.version === "b";

@@ -14,6 +14,7 @@ import { healing } from "./healing.ts";
 import { merges } from "./merges.ts";
 import { namespaces } from "./namespaces.ts";
 import { nodeStartup } from "./node-startup.ts";
+import { orderedReplicas } from "./ordered-replicas.ts";
 import { overwrittenBlocks } from "./overwritten-blocks.ts";
 import { plannedWork } from "./planned-work.ts";
 import { reads } from "./reads.ts";
@@ -48,6 +49,7 @@ export const regressions: readonly Regression[] = [
   ...lostChanges,
   ...namespaces,
   ...nodeStartup,
+  ...orderedReplicas,
   ...overwrittenBlocks,
   ...plannedWork,
   ...reads,

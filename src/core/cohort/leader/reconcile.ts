@@ -46,6 +46,8 @@ export interface Pace {
   readonly isLeased?: (promise: PromiseId) => boolean;
   /** The empty slots that wait for their turn to start, or for the node of their last replica. */
   readonly waiting?: ReadonlySet<number>;
+  /** The number of empty slots that an ordered scale-down does not wait for. */
+  readonly unschedulable?: number;
 }
 
 export function reconcile(state: CohortState, isLost: (node: NodeId) => boolean, pace: Pace): Wanted {
@@ -68,7 +70,7 @@ export function reconcile(state: CohortState, isLost: (node: NodeId) => boolean,
   }
   const missing = [...wanted].filter((slot) => !bySlot.has(slot) && pace.waiting?.has(slot) !== true);
   const isOrdered = state.spec.ordinals === "ordered" && state.status === "active";
-  if (isOrdered) surplus = nextSurplus(state, bySlot).map(({ id }) => id);
+  if (isOrdered) surplus = nextSurplus(state, bySlot, pace.unschedulable).map(({ id }) => id);
   // Ordered replicas finish scaling before an update stops a ready one.
   const isTried =
     pace.isTried && !(isOrdered && (bySlot.size > wanted.size || (pace.waiting?.size ?? 0) > 0));

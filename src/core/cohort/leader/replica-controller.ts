@@ -16,7 +16,7 @@ import { Evictions, isFull } from "../scheduling/misplaced.ts";
 import type { CohortOptions } from "../options.ts";
 import { isWaiting, type DependencyTracker } from "../dependencies.ts";
 import type { Preparation } from "../scheduling/preparation.ts";
-import { reconcile } from "./reconcile.ts";
+import { reconcile, type Pace } from "./reconcile.ts";
 import type { TrialStatus } from "../versions/trial-status.ts";
 import { ReplacementController } from "../versions/replacement-controller.ts";
 import { awaitedOriginals, successorSlot } from "../versions/replacements.ts";
@@ -173,6 +173,17 @@ export class ReplicaController implements Controller {
     const fillable = needsFlag && outdatedNodeNames(step.fleet, 7).length > 0 ? [] : filling.slots;
     scheduler.advance(filled, fillable, joined(writers.reasons, preparation.reasons(step)));
     this.#waitFor(scheduler);
+    if (spec.ordinals === "ordered") this.#stopSurplus(step, pace, [...fillable, ...pace.waiting]);
+  }
+
+  /** Takes one step of an ordered scale-down after each failed search for the `empty` slots, unless one has data. */
+  #stopSurplus(step: LeaderStep, pace: Pace, empty: readonly number[]): void {
+    const { scheduler } = this.#parts;
+    if (!scheduler.isBackingOff(step.now) || scheduler.awaitsVolume) return;
+    if (step.isInFlight("award") || step.isInFlight("release")) return;
+    const unschedulable = empty.filter((slot) => !step.state.homes.has(slot)).length;
+    for (const release of reconcile(step.state, step.isLost, { ...pace, unschedulable }).releases)
+      step.propose({ kind: "release", ...release });
   }
 
   /**

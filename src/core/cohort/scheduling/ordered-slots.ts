@@ -19,10 +19,14 @@ export function startedSlotsAfter(
   );
 }
 
-/** Returns the surplus replicas that may stop now: the highest, and a ready one only while all that stay are ready. */
+/**
+ * Returns the surplus replicas that may stop now: the highest, and a ready one only while all that stay are ready.
+ * A number of `unschedulable` slots is not awaited, because they may need the capacity of a surplus replica.
+ */
 export function nextSurplus(
   state: CohortState,
   bySlot: ReadonlyMap<number, PromiseRecord>,
+  unschedulable = 0,
 ): readonly PromiseRecord[] {
   const held = [...bySlot.values()];
   const [last] = held
@@ -30,7 +34,7 @@ export function nextSurplus(
     .sort((a, b) => b.replica - a.replica);
   if (last === undefined || !isServing(last)) return [];
   const staying = held.filter((one) => isOwnSlot(state, one.replica) && isAvailable(one));
-  return isAvailable(last) && staying.length < state.spec.replicas ? [] : [last];
+  return isAvailable(last) && staying.length + unschedulable < state.spec.replicas ? [] : [last];
 }
 
 export class OrderedStarts {

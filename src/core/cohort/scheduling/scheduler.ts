@@ -166,6 +166,11 @@ export class Scheduler {
     return this.#refused !== undefined;
   }
 
+  /** Returns whether the last round has failed, and nothing has happened since that calls for another. */
+  isBackingOff(now: Instant): boolean {
+    return this.hasFailed && this.#round === undefined && now < (this.#retry?.at ?? now);
+  }
+
   /** Whether the last round failed only because no node was ready with the replica's shared replicated volume. */
   get awaitsVolume(): boolean {
     return this.hasFailed && this.#awaitsVolume;
