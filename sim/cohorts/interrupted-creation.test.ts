@@ -142,6 +142,55 @@ test("a reservation outlasts a reboot and a year, and the refusal names the mach
   expect(majority.filter(hasReservation)).toEqual([]);
 });
 
+/** Powers off all of four nodes but two voters, during a creation on n1. */
+async function loseWitnesses(begin: () => Promise<unknown>) {
+  await bootWorld({ seed: 1, nodes: 4 });
+  await world.run(13_000);
+  void begin().catch(() => undefined);
+  expect(await world.until(() => world.nodes.filter(isVoter).length === 3, 2_000, 0.05)).toBe(true);
+  const voters = world.nodes.slice(1).filter(isVoter).slice(0, 2);
+  const lost = world.nodes.filter((node) => !voters.includes(node));
+  for (const node of lost) world.powerOff(node);
+  await world.run(20_000);
+  const error = {
+    code: "no-quorum",
+    message: expect.stringContaining(`${lost.map(({ name }) => name).join(", ")}, which do not respond`),
+    next: expect.stringContaining("--lost-are-off"),
+  };
+  return { voters, error, survivor: agentOf(defined(voters[0], "a voter")) };
+}
+
+test("a leader that lacks a quorum of witnesses names them, and finishes the creation once they are off", async () => {
+  const { voters, error, survivor } = await loseWitnesses(() => create(world.node(1), "lost"));
+  for (const node of voters) {
+    const { deployments } = agentOf(node);
+    const options = (verb: string) => ({ requestId: `${verb} on ${node.name}`, createOnly: false });
+    for (const request of [
+      () => deployments.declare(spec, options("declare")),
+      () => deployments.scale(key, 2, options("scale")),
+      () => deployments.delete(key, options("delete")),
+    ])
+      expect(await world.settle(request(), 30_000)).toMatchObject({ error });
+  }
+  expect(world.running()).toEqual([]);
+  await world.settle(survivor.fleet.confirmOff(), 30_000);
+  expect(await world.until(() => world.running().length === 1, 60_000)).toBe(true);
+});
+
+test("a new store's leader names its missing witnesses, and accepts writes once they are off", async () => {
+  const store = { namespace: "default", name: "settings" };
+  const value = { key: "a", bytes: new Uint8Array(1), secret: false };
+  const { error, survivor } = await loseWitnesses(() =>
+    agentOf(world.node(1)).stores.put(store, value, {}, { requestId: "lost" }),
+  );
+  const put = (requestId: string) =>
+    world.settle(survivor.stores.put(store, value, {}, { requestId }), 30_000);
+  expect(await put("before")).toMatchObject({ error });
+  await world.settle(survivor.fleet.confirmOff(), 30_000);
+  await world.run(5_000);
+  expect(await put("after")).toMatchObject({ ok: true });
+});
+
 test("the reservation of a deleted deployment does not delay the next one of that name", async () => {
   await bootWorld({ seed: 1, nodes: 8 });
   await world.run(13_000);

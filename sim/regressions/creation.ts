@@ -195,4 +195,16 @@ export const creation: readonly Regression[] = [
     testFile: "./sim/deployments/exclusive.test.ts",
     testName: "if they have reached only each other",
   },
+  {
+    bug: "a creation waits for lost witnesses, and its errors name no remedy (seed 122300148)",
+    patches: [
+      {
+        file: "node/cohorts/cohort-member.ts",
+        original: "? this.witnessProblem :",
+        replacement: "? undefined :",
+      },
+    ],
+    testFile: "./sim/cohorts/interrupted-creation.test.ts",
+    testName: "lacks a quorum of witnesses names them",
+  },
 ];

@@ -21,7 +21,10 @@ export class ConfirmingOperator {
     const agent = this.#world.live.find((node) =>
       node.agent
         ?.cohorts()
-        .some(({ isLeader, state }) => isLeader && state !== undefined && isWaiting(state)),
+        .some(
+          ({ isLeader, state, bootstrapRefusal }) =>
+            bootstrapRefusal !== undefined || (isLeader && state !== undefined && isWaiting(state)),
+        ),
     )?.agent;
     if (agent === undefined) return;
     this.#isConfirming = true;

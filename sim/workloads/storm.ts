@@ -235,15 +235,15 @@ class Storm {
     await this.#faults.end();
     if (this.#faults.restored !== undefined) await this.#recoverByHand();
     await this.#documents?.deleteLost(this.#faults.restored?.exempt ?? []);
-    if (this.#store !== undefined) problems.push(...(await this.#finishStore(this.#store)));
-    if (features.has("failing version")) await this.#repairFailingVersions();
+    const operator = new ConfirmingOperator(world);
+    if (this.#store !== undefined) problems.push(...(await this.#finishStore(this.#store, operator)));
+    if (features.has("failing version")) await this.#repairFailingVersions(operator);
     const from = world.clock.now();
     // Observe after every simulated event, so that no short-lived state is missed. When three lineages merge,
     // the first can absorb the second and yield to the third within milliseconds.
     const { afterEvent } = world;
     if (features.has("nested partitions") || features.has("fault at a heal"))
       world.afterEvent = () => (afterEvent(), this.#ledger.observe());
-    const operator = new ConfirmingOperator(world);
     const hasConverged = await world.until(
       () => (operator.confirmIfAdvised(), this.#hasConverged()),
       convergeMs,
@@ -373,8 +373,8 @@ class Storm {
   }
 
   /** Returns the problem if the store's clients make no progress, even after the remedies that errors advise. */
-  async #finishStore(store: StoreClients): Promise<readonly string[]> {
-    const awaitProgress = () => store.awaitProgress(() => this.#runChecks());
+  async #finishStore(store: StoreClients, operator: ConfirmingOperator): Promise<readonly string[]> {
+    const awaitProgress = () => store.awaitProgress(() => (operator.confirmIfAdvised(), this.#runChecks()));
     await store.forgetLostWitnesses();
     let problems = await awaitProgress();
     if (
@@ -405,8 +405,9 @@ class Storm {
    * Waits for failing versions to be rolled back. Declares a working version for each deployment that has no
    * earlier version to roll back to.
    */
-  async #repairFailingVersions(): Promise<void> {
+  async #repairFailingVersions(operator: ConfirmingOperator): Promise<void> {
     const isOver = (): boolean => {
+      operator.confirmIfAdvised();
       this.#runChecks();
       // A creation is acknowledged before any cohort member has applied it.
       if (this.#ledger.hasUnappliedWrite(this.#world.clock.now() - responseTimeoutMs)) return false;

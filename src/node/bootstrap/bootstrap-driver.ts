@@ -10,6 +10,7 @@
 import type { Members } from "../../core/cohort/messages.ts";
 import { BootstrapMachine } from "../../core/bootstrap/machine.ts";
 import type { BootstrapEffect, BootstrapInput } from "../../core/bootstrap/protocol.ts";
+import type { WitnessResult } from "../../core/bootstrap/witnesses.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
@@ -41,6 +42,7 @@ export interface BootstrapDriverOptions {
    * docs/internals/protocols/bootstrap.md).
    */
   readonly isElected?: (group: GroupId) => boolean;
+  readonly witnessed?: (result: WitnessResult) => void;
   readonly runEffect: (effect: RoleEffect) => Promise<void>;
   /** Called if the bootstrap ends without a result. */
   readonly failed: (error: unknown) => void;
@@ -136,6 +138,7 @@ export class BootstrapDriver {
 
   #witnessed({ named, ...result }: NamedWitnessResult): void {
     this.witnesses = named;
+    this.#options.witnessed?.(result);
     this.#advance({ kind: "witnessed", ...result });
   }
 

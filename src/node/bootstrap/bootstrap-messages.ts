@@ -64,6 +64,7 @@ export function unwitnessedProblem(
   spec: DeploymentSpec,
   silent: readonly NodeId[],
   members: readonly Pick<MemberRecord, "id" | "name">[],
+  outcome = "was not created",
 ): Problem {
   const nameOf = (id: NodeId): string => {
     const name = members.find((one) => one.id === id)?.name;
@@ -73,7 +74,7 @@ export function unwitnessedProblem(
   const names = silent.map(nameOf).toSorted();
   return {
     code: "no-quorum",
-    message: `${formatCohortName(spec)} was not created: it ${isStore(spec) ? "may already exist" : "is exclusive, and may already be running"} on ${names.join(", ")}, which ${names.length === 1 ? "does" : "do"} not respond`,
+    message: `${formatCohortName(spec)} ${outcome}: it ${isStore(spec) ? "may already exist" : "is exclusive, and may already be running"} on ${names.join(", ")}, which ${names.length === 1 ? "does" : "do"} not respond`,
     ...advise`run the command again when the listed machines respond; if they are off: ${{ kind: "confirm-off" }}`,
   };
 }

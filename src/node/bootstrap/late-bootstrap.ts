@@ -5,9 +5,12 @@
  * therefore performs the last bootstrap steps itself: it queries the directory nodes, and acknowledges
  * nothing until they respond.
  */
+import { bootstrapDefaults } from "../../core/bootstrap/protocol.ts";
+import { obstacleIn } from "../../core/bootstrap/witnesses.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { BootstrapDriver } from "./bootstrap-driver.ts";
+import { unwitnessedProblem } from "./bootstrap-messages.ts";
 import { reportLostCreation } from "./discarded-changes.ts";
 import type { ProposingPorts } from "./propose.ts";
 import { discardedSpecFields } from "./recovery-messages.ts";
@@ -27,6 +30,14 @@ export async function settleBootstrap(ports: LateBootstrapPorts, member: CohortM
     const driver = new BootstrapDriver(ports, {
       isFleetKnown: () => ports.membership.isSettled,
       isOver: () => !member.isLeader,
+      witnessed: (result) => {
+        if (state === undefined || record.ancestry !== undefined) return;
+        const obstacle = obstacleIn(result, bootstrapDefaults.witnesses);
+        member.witnessProblem =
+          obstacle?.kind === "unwitnessed"
+            ? unwitnessedProblem(state.spec, obstacle.silent, driver.witnesses, "cannot be changed yet")
+            : undefined;
+      },
       runEffect: async ({ kind }) => {
         // The bootstrap node may have acknowledged the creation just before it died.
         if (kind === "refuse" && state !== undefined && record.ancestry === undefined) {

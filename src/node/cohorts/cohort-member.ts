@@ -22,13 +22,13 @@ import type { ConsensusEvent } from "../../core/consensus/event.ts";
 import type { StoredState } from "../../core/consensus/entry-log.ts";
 import type { ConfState, Entry, Snapshot } from "../../core/consensus/entry.ts";
 import { isFromLeader, type Message } from "../../core/consensus/message.ts";
-import { firstStanding, standingAfter } from "../../core/bootstrap/standing.ts";
+import { firstStanding, isUntouched, standingAfter } from "../../core/bootstrap/standing.ts";
 import type { Standing, StandingEvent } from "../../core/bootstrap/standing.ts";
 import { createRng } from "../../core/rng.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { byField } from "../../model/cohort/event.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
-import type { Outcome } from "../../model/outcome.ts";
+import { refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { InstanceReport } from "../../model/cohort/promise.ts";
 import { calendar } from "../../model/jobs/calendar.ts";
@@ -113,6 +113,8 @@ export class CohortMember {
   readonly locks: LockClaims;
   readonly events = new EventHub();
   isClosed = false;
+  /** Set if this member's last attempt to finish the bootstrap lacked a quorum of witnesses (F6). */
+  witnessProblem: Problem | undefined;
   #standing: Standing;
   #cohortRecord: CohortRecord;
   readonly #isResumed: boolean;
@@ -245,6 +247,11 @@ export class CohortMember {
    */
   get isCurrentLeader(): boolean {
     return this.#role.isLeading && this.#standing.kind !== "yielding" && this.#cohort.isActiveLeader;
+  }
+
+  /** The response to users' writes while this member is elected, but waits for witnesses. */
+  get bootstrapRefusal(): Problem | undefined {
+    return this.isLeader && isUntouched(this.#standing) ? this.witnessProblem : undefined;
   }
 
   /**
@@ -408,6 +415,8 @@ export class CohortMember {
     by?: string,
     deadline?: Deadline,
   ): Promise<Outcome<WriteReceipt, Problem>> {
+    // A node takes a refused handover as final, but retries after `no-steward`.
+    if (this.bootstrapRefusal !== undefined && change.kind !== "met") return refused(this.bootstrapRefusal);
     const { promise, resolve, reject } = Promise.withResolvers<Outcome<WriteReceipt, Problem>>();
     this.#requests.add(requestId, resolve);
     if (this.#standing.kind === "set-aside") this.#requests.fail(this.#standing.reason);

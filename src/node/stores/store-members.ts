@@ -66,6 +66,7 @@ export class StoreMembers {
     const member = await cohortMembers.joined(group);
     if (member === undefined || member.standing.kind === "yielding") return { kind: "unknown-group" };
     const unproposed = (): Written => ({ ...notLeader(member), isUnproposed: true });
+    if (member.bootstrapRefusal !== undefined) return { kind: "problem", problem: member.bootstrapRefusal };
     if (!member.isCurrentLeader) return unproposed();
     const leaderState = this.#leaderStateOf(member);
     const refusal = (): Problem | undefined =>
