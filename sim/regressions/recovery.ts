@@ -3,6 +3,30 @@ import type { Regression } from "./regression.ts";
 
 export const recovery: readonly Regression[] = [
   {
+    bug: "voters that the member list lacks never count as dead",
+    patches: [
+      {
+        file: "core/bootstrap/recovery/quorum-recovery.ts",
+        original: "[...dead, ...unlisted]",
+        replacement: "dead",
+      },
+    ],
+    testFile: "./sim/cohorts/power-outage.test.ts",
+    testName: "has dropped its voters",
+  },
+  {
+    bug: "an exclusive deployment is recovered while a machine of the member cache is missing",
+    patches: [
+      {
+        file: "node/bootstrap/recovery-inputs.ts",
+        original: "[...idsOf(dead), ...cached]",
+        replacement: "idsOf(dead)",
+      },
+    ],
+    testFile: "./sim/cohorts/power-outage.test.ts",
+    testName: "while a cached machine is missing",
+  },
+  {
     bug: "a second recovery skips the change that only the cohort record has",
     patches: [
       {

@@ -18,12 +18,16 @@ import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
+import type { WitnessList } from "../fleet/witnesses/witness-list.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 
 export interface HoldingsPorts {
   readonly cohortMembers: CohortMembers;
   readonly promiseTable: Pick<PromiseTableDriver, "entries" | "held" | "get">;
   readonly directory: Directory;
+  readonly discovery: Pick<Discovery, "sample">;
+  readonly witnessList: Pick<WitnessList, "isGone">;
 }
 
 export function localStateOf(
@@ -50,13 +54,15 @@ export function surveyOf({ cohortMembers, promiseTable, directory }: HoldingsPor
 }
 
 export function fleetInputOf(
-  { cohortMembers, directory }: HoldingsPorts,
-  { alive, dead }: Members,
+  { cohortMembers, directory, discovery, witnessList }: HoldingsPorts,
+  { alive, suspect, dead }: Members,
 ): FleetInput {
-  const off = dead.filter(isKnownOff);
   const idsOf = (nodes: Members["dead"]): readonly NodeId[] => nodes.map(({ id }) => id);
-  const fleet = { kind: "fleet", alive: idsOf(alive), dead: idsOf(dead), off: idsOf(off) } as const;
-  if (dead.length === 0) return { ...fleet, members: [], stored: [] };
+  const listed = new Set(idsOf([...alive, ...suspect, ...dead]));
+  // Gossip never mentions a machine that has been down since all agents restarted (rule A2).
+  const cached = idsOf(discovery.sample()).filter((id) => !listed.has(id) && !witnessList.isGone(id));
+  const off = idsOf(dead.filter(isKnownOff));
+  const fleet = { kind: "fleet", alive: idsOf(alive), dead: [...idsOf(dead), ...cached], off } as const;
   const members = cohortMembers
     .all()
     .filter(({ state }) => state?.status === "active")
@@ -64,10 +70,14 @@ export function fleetInputOf(
       const { voters, votersOutgoing, learners } = member.status();
       return { deployment: member.record.deployment, group: member.id, voters, votersOutgoing, learners };
     });
+  const living = new Set(fleet.alive);
   const stored = directory
     .heldRecords()
+    .filter(({ voters }) => voters.some((id) => !living.has(id)))
     .map((record) => ({ record, directoryNodes: directory.directoryNodesOf(record.deployment) }));
-  return { ...fleet, members, stored };
+  const voters = members.flatMap((one) => [...one.voters, ...one.votersOutgoing]);
+  const unlisted = new Set(voters.concat(stored.flatMap(({ record }) => record.voters))).difference(listed);
+  return { ...fleet, unlisted: [...unlisted], members, stored };
 }
 
 function memberSummaryOf({

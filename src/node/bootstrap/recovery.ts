@@ -205,12 +205,11 @@ export class Recovery {
   }
 
   #survey(): void {
-    const survey = surveyOf(this.#ports);
-    this.#feed(survey);
-    // The voters may have changed since the fleet's membership last changed, so check again for quorum loss.
+    this.#feed(surveyOf(this.#ports));
+    // Voters and stored records change without a change of the membership, so check again for quorum loss.
     // During a change of voters, the quorum is lost with a majority of either the old or the new voters
     // (invariant A10 in docs/internals/protocols/bootstrap.md).
-    if (survey.members.some(({ isLeaderless }) => isLeaderless)) this.fleetChanged(this.#ports.fleet());
+    this.fleetChanged(this.#ports.fleet());
   }
 
   /**

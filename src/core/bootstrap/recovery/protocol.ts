@@ -209,12 +209,11 @@ export interface FleetInput {
   readonly dead: readonly NodeId[];
   /** The dead nodes that have left, were forgotten, or are confirmed to be off. */
   readonly off?: readonly NodeId[];
-  /**
-   * This node's Raft members of deployments that are not deleted. `members` and `stored` may be empty while
-   * no node is dead.
-   */
+  /** Voters that the member list lacks. They count as dead, but only for their own cohorts. */
+  readonly unlisted?: readonly NodeId[];
+  /** This node's Raft members of deployments that are not deleted. */
   readonly members: readonly (CohortAddress & Configuration & { readonly learners: readonly NodeId[] })[];
-  /** The cohort records that this node stores, each with its directory nodes, nearest first. */
+  /** This node's cohort records with a voter that is not alive, each with its directory nodes, nearest first. */
   readonly stored: readonly { readonly record: CohortRecord; readonly directoryNodes: readonly NodeId[] }[];
 }
 

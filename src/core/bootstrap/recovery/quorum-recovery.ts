@@ -113,13 +113,14 @@ export class QuorumRecovery {
   }
 
   fleetChanged(fleet: FleetInput): void {
-    const { alive, dead, off = [] } = fleet;
+    const { alive, dead, off = [], unlisted = [] } = fleet;
     this.#hasDeadNodes = dead.length > 0;
     this.#off = new Set(off.length === dead.length ? off : []);
-    const cohorts = watchedCohorts(fleet);
+    const lost = [...dead, ...unlisted];
+    const cohorts = watchedCohorts({ ...fleet, dead: lost });
     for (const logged of this.#logged)
       if (!cohorts.some(({ group }) => group === logged)) this.#logged.delete(logged);
-    this.#stepWatch({ kind: "fleet", alive, dead, off, cohorts });
+    this.#stepWatch({ kind: "fleet", alive, dead: lost, off, cohorts });
   }
 
   /**
