@@ -5,7 +5,7 @@
 import { expect, test } from "bun:test";
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import { defined } from "../../src/model/assert.ts";
-import { fencingToken } from "../../src/model/cohort/lease.ts";
+import { expiryWaitMs, fencingToken, leaseWaitMs, restartLeaseMs } from "../../src/model/cohort/lease.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { seeds } from "../../test/rounds.ts";
 import { WatchClient } from "../checkers/watch.ts";
@@ -211,6 +211,29 @@ test("an exclusive deployment recovers by itself from its learner, with new toke
   });
   expect(after.spec).toEqual(before.spec);
   expect(after.epoch).toBeGreaterThan(before.epoch);
+});
+
+test("a recovery waits only once for the lease of a planned restart", async () => {
+  await using fleet = await started(2);
+  const { world } = fleet;
+  const restores = new Map(world.nodes.map((node) => [node, snapshot(world, node)]));
+  await fleet.apply({ ...plainSpec([]), replicas: 2, guarantee: "exclusive", place: { perNode: 1 } });
+  await fleet.until("both replicas", () => world.running().length === 2);
+  await world.run(2_000);
+  const [voter] = leaderFirst(world);
+  const before = await agreed(fleet);
+  await world.settle(world.stopForRestart(voter), 10_000);
+  restores.get(voter)?.();
+  await world.startAgent(voter);
+  const areReplaced = (): boolean => {
+    const running = world.running();
+    expect(new Set(running.map(({ replica }) => replica)).size).toBe(running.length);
+    return running.filter(({ promise }) => !promise.startsWith(before.group)).length === 2;
+  };
+  await world.run(restartLeaseMs);
+  expect(world.running().filter(({ promise }) => !promise.startsWith(before.group))).toEqual([]);
+  const remainingMs = expiryWaitMs(restartLeaseMs) - restartLeaseMs + leaseWaitMs;
+  await fleet.until("both new replicas", areReplaced, remainingMs + 20_000);
 });
 
 test("a replicated volume continues by itself after its sole voter's database is restored", async () => {

@@ -130,4 +130,11 @@ export const restoredVoters: readonly Regression[] = [
     "if (down.length === 0) return retry;",
     "return retry;",
   ),
+  row(
+    "a recovery and then its leader both wait for the lease of a planned restart (seed 502)",
+    "waits only once for the lease",
+    "node/bootstrap/recover-cohort.ts",
+    "withDefaultLeases(released)",
+    "released",
+  ),
 ];

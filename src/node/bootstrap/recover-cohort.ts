@@ -9,7 +9,7 @@ import { recordWithDeclaration } from "../../core/cohort/cohort-record.ts";
 import { withHeldAttempts } from "../../core/cohort/jobs/joined-runs.ts";
 import { withFrozenRuns } from "../../core/cohort/jobs/recovery.ts";
 import { declaredState, restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
-import { withoutLeases } from "../../core/cohort/lineages/recovered-state.ts";
+import { withDefaultLeases, withoutLeases } from "../../core/cohort/lineages/recovered-state.ts";
 import { longestLeaseMs, type CohortState } from "../../core/cohort/state.ts";
 import type {
   RecoveryResponse,
@@ -110,7 +110,8 @@ export async function recoverCohort(
   if (!volumes.ok) return volumes;
   const { state: kept, notes } = volumes.value;
   const stamp = { atMs: Math.round(ports.clock.wallMs()), actor: ports.peers.self };
-  const state = isAutomatic && usesLeases(kept) ? withoutLeases(kept, stamp) : kept;
+  const released = isAutomatic && usesLeases(kept) ? withoutLeases(kept, stamp) : kept;
+  const state = left.areLeasesExpired === true ? withDefaultLeases(released) : released;
   const { spec, templateHash, epoch, deployment } = state;
   const cause = recoveryCause(named, left);
   const outcome = await bootstrapCohort(ports, {

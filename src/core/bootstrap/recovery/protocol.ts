@@ -107,6 +107,8 @@ export interface SurvivingState {
   readonly lost: readonly NodeId[];
   /** Set if the recovered cohort must outrank an earlier recovery (R4). */
   readonly hold?: Hold | undefined;
+  /** True if the recovery has waited for the longest lease in the surviving log (A11). */
+  readonly areLeasesExpired?: boolean;
 }
 
 /**

@@ -51,8 +51,8 @@ interface Attempt extends Target {
   readonly send: SendRequest;
   /** A9: true if the cohort has no leader although most voters may be alive. */
   readonly isForgotten: boolean;
-  /** A11: true once the cohort's last leases have expired. */
-  readonly hasWaited?: true;
+  /** A11: how long this attempt has waited for the cohort's last leases to expire. */
+  readonly waitedMs?: number;
   readonly end: () => void;
 }
 
@@ -258,10 +258,12 @@ export class QuorumRecovery {
       return end();
     }
     // The lost entries may have leased other replicas. A store's new leader waits for its locks itself.
-    if (isExclusive && hasEnded && !isStore(record) && attempt.hasWaited !== true)
-      return this.#context.after(expiryWaitMs(leaseMs), () => this.#lookUp({ ...attempt, hasWaited: true }));
-    const hold = attempt.contest?.hold;
-    send({ kind: "found-anew", left: { ...left, hold }, request: undefined }, (_here, { refusal }) => {
+    const waitsForLeases = isExclusive && hasEnded && !isStore(record);
+    const waitedMs = expiryWaitMs(leaseMs);
+    if (waitsForLeases && (attempt.waitedMs ?? 0) < waitedMs)
+      return this.#context.after(waitedMs, () => this.#lookUp({ ...attempt, waitedMs }));
+    const surviving = { ...left, hold: attempt.contest?.hold, areLeasesExpired: waitsForLeases };
+    send({ kind: "found-anew", left: surviving, request: undefined }, (_here, { refusal }) => {
       // A replicated volume may wait for a user for days.
       if (refusal !== undefined && this.#refusals.get(record.group) !== refusal) {
         keepNewest(this.#refusals.set(record.group, refusal), refusalsMax, () => false);

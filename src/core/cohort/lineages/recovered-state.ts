@@ -57,6 +57,14 @@ export function withoutLeases(
   return closeDraft(draft);
 }
 
+/** Resets the durations of expired leases to the default, so that the new leader does not wait for them again. */
+export function withDefaultLeases({ priorLeaseMs: _prior, ...state }: CohortState): CohortState {
+  const promises = new Map(state.promises);
+  for (const { leaseDuration: _duration, ...promise } of state.promises.values())
+    promises.set(promise.id, promise);
+  return { ...state, promises };
+}
+
 export function recoveredState(left: CohortState, params: RecoveryParams): CohortState {
   const { group, epoch, founder, voters, lead, atMs, cause } = params;
   const createdEvent = {
