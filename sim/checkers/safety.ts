@@ -2,7 +2,7 @@
 import { isOccupying, type CohortState } from "../../src/core/cohort/state.ts";
 import { encodeState } from "../../src/core/cohort/state-codec.ts";
 import type { GroupId } from "../../src/model/ids.ts";
-import { canonicalJson } from "../../src/wire/encoding/digest.ts";
+import { canonicalJson } from "../../src/model/canonical-json.ts";
 import type { World } from "../world/world.ts";
 
 /**

@@ -101,6 +101,33 @@ test("a creation that is rolled back after its acknowledgement is reported", asy
   expect(ledger.activeCohort("web")?.conflicts).toHaveLength(1);
 });
 
+test.each([
+  ["other content", "second", 1],
+  ["the same content", "first", 0],
+] as const)(
+  "the interrupted creation of a large document is a conflict only if it differs: %s",
+  async (_text, content, conflicts) => {
+    await boot();
+    await partition();
+    await put(world.node(1), "first", padding);
+    const { documents } = agentOf(world.node(3));
+    const response = documents.put({ ...key, content: content + padding }, { requestId: "second" });
+    void response.then(() => world.powerOff(world.node(3)));
+    expect(await world.settle(response, 30_000)).toMatchObject({ ok: true });
+    for (const node of world.nodes.slice(0, 2)) world.powerOff(node);
+    world.net.healAll();
+    for (const node of [world.node(1), world.node(3)]) await world.startAgent(node);
+    expect(await world.until(() => world.logged("discarded-creation").length > 0, 20_000, 10)).toBe(true);
+    // The winner has no leader yet. A restart ends the handover, so only the stored report remains.
+    await world.run(200);
+    world.killAgent(world.node(3));
+    for (const node of world.nodes.slice(1)) await world.startAgent(node);
+    await heal();
+    expect(memberOn(world.node(1))?.state?.conflicts ?? []).toHaveLength(conflicts);
+    expect(world.logged("conflict-warning").length > 0).toBe(conflicts > 0);
+  },
+);
+
 test("a change of a large document is reported if the other side has deleted the document as lost", async () => {
   await boot(5);
   await put(world.node(1), "first", padding);

@@ -195,6 +195,30 @@ test("an update that waits for a dependency on the losing side is a conflict", a
   });
 });
 
+test.each([
+  [5, [expect.stringContaining("changed to 5 replicas")]],
+  [2, []],
+])(
+  "two held updates with the same template are a conflict only if they differ: %d",
+  async (lost, expected) => {
+    await inFleet(3, async (fleet) => {
+      await fleet.write("declare");
+      const template = singleContainer({ image: "web", env: { RELEASE: "2" } });
+      const afterVersions = { "default/db": { templateHash: "0".repeat(64), epoch: 1, index: 9 } };
+      const hold = (node: SimulatedNode, replicas: number): Promise<void> => {
+        const update = { ...spec, replicas, template, after: { "default/db": "ready" } } as const;
+        const options = { requestId: node.name, createOnly: false, afterVersions };
+        return accepted(fleet, agentOf(node).deployments.declare(update, options));
+      };
+      await duringPartition(fleet, async (majority, minority) => {
+        await hold(minority, lost);
+        await hold(majority, 2);
+      });
+      expect(await shown(fleet)).toEqual(expected);
+    });
+  },
+);
+
 test("a change that loses to a deletion and a new creation is a conflict of the new deployment", async () => {
   await inFleet(3, async (fleet) => {
     await fleet.write("declare");

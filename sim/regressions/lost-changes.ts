@@ -100,12 +100,24 @@ export const lostChanges: readonly Regression[] = [
     bug: "an interrupted creation is discarded without a conflict if the winner has the same template",
     patches: [
       {
-        file: "node/bootstrap/discarded-changes.ts",
-        original: "return isDifferent ?",
-        replacement: "return false ?",
+        file: "model/cohort/conflict.ts",
+        original: "canonicalJson(spec)",
+        replacement: "canonicalJson(spec.template)",
       },
     ],
     testFile: "./sim/cohorts/lost-changes.test.ts",
     testName: "a creation that is rolled back after its acknowledgement",
+  },
+  {
+    bug: "the interrupted creation of a large document is discarded without a conflict (seed 122500031)",
+    patches: [
+      {
+        file: "model/cohort/conflict.ts",
+        original: "canonicalJson(spec)",
+        replacement: "canonicalJson(spec.replicas)",
+      },
+    ],
+    testFile,
+    testName: "the interrupted creation of a large document",
   },
 ];

@@ -1,5 +1,5 @@
 /** The annotation in which kubectl and `muster apply` record the manifest that they applied last. */
-import { canonicalJson } from "../../wire/encoding/digest.ts";
+import { canonicalJson } from "../../model/canonical-json.ts";
 import type { KubernetesObject } from "../object.ts";
 import { type JsonMap, mapAt, mapValues, valueAt } from "../schema/json.ts";
 import { normalizeObject } from "../schema/normalize.ts";

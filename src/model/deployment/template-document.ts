@@ -47,7 +47,7 @@ export function unhashedDigestOf(template: ReplicaTemplate): string | undefined 
  * Returns 16 hex digits that detect a change. Cores have no SHA-256, and this hash is not cryptographic.
  * Raft members compare the result with log entries, so the function must never change.
  */
-function checksum(text: string): string {
+export function checksum(text: string): string {
   let low = 0x811c9dc5;
   let high = text.length;
   for (let at = 0; at < text.length; at++) {

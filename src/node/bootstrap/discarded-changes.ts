@@ -4,16 +4,15 @@
  */
 import { formatSpecChange } from "../../core/cohort/lineages/conflicts.ts";
 import { changesIn } from "../../core/cohort/lineages/discarded-changes.ts";
-import type { UserChange } from "../../core/cohort/log/commands.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { CohortAddress } from "../../core/bootstrap/recovery/protocol.ts";
 import { causeText } from "../../model/causes/cause.ts";
-import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
-import type { LostChange } from "../../model/cohort/conflict.ts";
+import { specChecksumOf, type LostChange } from "../../model/cohort/conflict.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { documentNameField } from "../../model/storage/document-cohort.ts";
 import { pause } from "../../ports/clock.ts";
-import { canonicalJson, sha256Hex } from "../../wire/encoding/digest.ts";
+import { canonicalJson } from "../../model/canonical-json.ts";
+import { sha256Hex } from "../../wire/encoding/digest.ts";
 import type { DiscardedChange, Report } from "../fleet/discarded-list.ts";
 import { proposeTo, type ProposingPorts } from "./propose.ts";
 
@@ -44,10 +43,8 @@ export function reportLost(
 
 /** Reports a creation that has lost to another one, unless both have the same spec. */
 export function reportLostCreation(ports: ProposingPorts, state: CohortState): void {
-  const { spec, declaredMs, templateHash } = state;
-  const lost = { ...lostSpec(spec, declaredMs), templateHash };
-  const change = { kind: "hold", epoch: 1, lost } as const;
-  report(ports, spec, canonicalJson(lost), { cohort: addressOf(state), change, specDigest: digestOf(spec) });
+  const { spec, declaredMs } = state;
+  reportLost(ports, spec, state, { ...lostSpec(spec, declaredMs), specChecksum: specChecksumOf(spec) });
 }
 
 /** Raises the machine's warning for a change that no leader can record. */
@@ -78,25 +75,12 @@ export async function sendReport(
     const record = await directory.cohortRecordOf(request.cohort.deployment).catch(() => undefined);
     if (cohortMembers.isClosed) return;
     if (record?.deleted === true) return discardedList.show(id);
-    const proposal = { requestId: id, change: changeFor(request, record) };
+    const proposal = { requestId: id, change: request.change };
     const reply = await proposeTo(ports, record ?? request.cohort, proposal).catch(() => undefined);
     if (reply === "taken") return discardedList.remove(id);
     if (attempt >= quietAttempts) discardedList.show(id);
     await pause(clock, attempt < quickAttempts ? retryMs : lateRetryMs);
   }
-}
-
-/** The template's hash does not cover fields such as `replicas`. A record lacks a spec that is too large. */
-function changeFor({ change, specDigest }: Report, winner: CohortRecord | undefined): UserChange {
-  const spec = winner?.declaration?.spec;
-  if (change.kind !== "hold" || change.lost === undefined || specDigest === undefined) return change;
-  const isDifferent = spec !== undefined && digestOf(spec) !== specDigest;
-  const { templateHash: _hash, ...lost } = change.lost;
-  return isDifferent ? { ...change, lost } : change;
-}
-
-function digestOf(spec: DeploymentSpec): string {
-  return sha256Hex(canonicalJson(spec));
 }
 
 function addressOf({ deployment, group, voters }: CohortAddress): CohortAddress {

@@ -16,7 +16,8 @@ import { isDescendant, type CohortRecord } from "../../model/cohort/cohort-recor
 import { unreachable } from "../../model/assert.ts";
 import type { GroupId } from "../../model/ids.ts";
 import { pinsField } from "../../model/images/pin.ts";
-import { canonicalJson, sha256Hex } from "../../wire/encoding/digest.ts";
+import { canonicalJson } from "../../model/canonical-json.ts";
+import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Transport } from "../../ports/transport.ts";
 import { pollVoters } from "../cohorts/routing/poll-voters.ts";

@@ -13,7 +13,7 @@ import {
   isSameOrSuccessor,
 } from "../../model/cohort/ancestry.ts";
 import type { Ancestor, CohortRecord } from "../../model/cohort/cohort-record.ts";
-import type { LostChange } from "../../model/cohort/conflict.ts";
+import { specChecksumOf, type LostChange } from "../../model/cohort/conflict.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import { isDeployment } from "../../model/deployment/workload.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -75,7 +75,7 @@ function lostChanges(state: CohortState): readonly LostChange[] {
   });
   const held = waitingUpdate(state);
   if (held !== undefined)
-    lost.push({ ...lostSpec(held.spec, held.declaredMs), templateHash: held.templateHash });
+    lost.push({ ...lostSpec(held.spec, held.declaredMs), specChecksum: specChecksumOf(held.spec) });
   const isPaused = state.rollout?.isPaused === true;
   const steered = state.history.findLast(({ kind }) => kind === "paused" || kind === "resumed");
   if (steered?.actor !== "user" || isPaused !== (steered.kind === "paused")) return lost;

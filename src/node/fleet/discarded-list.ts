@@ -18,8 +18,6 @@ import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-re
 export interface Report {
   readonly cohort: CohortAddress;
   readonly change: UserChange;
-  /** The digest of a lost creation's spec. */
-  readonly specDigest?: string;
 }
 
 export interface DiscardedChange {
@@ -37,7 +35,7 @@ type Entry = DiscardedChange & { readonly state: (typeof states)[number] };
 
 const [text, optionalText] = [v.string(), v.exactOptional(v.string())];
 const cohort = v.object({ deployment: text, group: text, voters: v.array(text) });
-const report = v.exactOptional(v.object({ cohort, change: userChangeSchema, specDigest: optionalText }));
+const report = v.exactOptional(v.object({ cohort, change: userChangeSchema }));
 const names = { id: text, namespace: text, name: text, documentName: optionalText };
 const schema = v.array(v.object({ ...names, report, state: v.picklist(states) }));
 

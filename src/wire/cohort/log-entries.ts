@@ -246,7 +246,7 @@ const holdChange = {
   lost: v.exactOptional(
     v.object({
       ...conflictFields,
-      templateHash: v.exactOptional(hashSchema),
+      specChecksum: v.exactOptional(hashSchema),
       isPaused: v.exactOptional(v.boolean()),
     }),
   ),

@@ -1,6 +1,6 @@
 /** Keeps a conflict open from the entry that discards a change until a user's next request for the deployment. */
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
-import type { Conflict, LostChange } from "../../../model/cohort/conflict.ts";
+import { specChecksumOf, type Conflict, type LostChange } from "../../../model/cohort/conflict.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { formatImages } from "../../../model/deployment/template.ts";
@@ -47,11 +47,11 @@ export function openConflict(draft: Draft, { cause, helps }: Omit<Conflict, "atM
 
 /** Records a conflict, unless this lineage has the change too. */
 export function applyLostChange(draft: Draft, lost: LostChange): void {
-  const { atMs, cause, helps, templateHash, isPaused } = lost;
+  const { atMs, cause, helps, specChecksum, isPaused } = lost;
   const isKnown =
     draft.base.history.some((event) => event.atMs === atMs) ||
     draft.conflicts?.some((one) => one.cause === cause) === true ||
-    (templateHash !== undefined && hasVersion(draft, templateHash)) ||
+    [draft, draft.heldUpdate].some((one) => one !== undefined && specChecksumOf(one.spec) === specChecksum) ||
     isPaused === (draft.rollout?.isPaused === true);
   if (draft.status !== "active" || isKnown) return;
   note(draft, { kind: "conflict", cause, helps });

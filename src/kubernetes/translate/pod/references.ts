@@ -6,7 +6,7 @@ import type { Draft } from "../draft.ts";
 import type { Field } from "../field.ts";
 import { configNameOf, digestOf } from "../names.ts";
 import type { ObjectIndex } from "../object-index.ts";
-import { canonicalJson } from "../../../wire/encoding/digest.ts";
+import { canonicalJson } from "../../../model/canonical-json.ts";
 import { labelOf } from "../../../model/deployment/dns-label.ts";
 import type { OwnConfig, SetEntry } from "../../../model/storage/sources.ts";
 
