@@ -110,6 +110,30 @@ export const creation: readonly Regression[] = [
     testName: "half of its voters do not know",
   },
   {
+    bug: "a creation without a record never gets a leader if one voter lacks it and one is dead (seed 122400153)",
+    patches: [
+      {
+        file: "core/bootstrap/recovery/leftover-scanner.ts",
+        original: "strangers > 0 &&",
+        replacement: "false &&",
+      },
+    ],
+    testFile: "./sim/cohorts/unfinished-bootstrap.test.ts",
+    testName: "dies before it publishes the record",
+  },
+  {
+    bug: "a creation that its bootstrap node has rolled back stays on a voter while another voter is dead",
+    patches: [
+      {
+        file: "core/bootstrap/recovery/leftover-scanner.ts",
+        original: "isAbandoned ? silent : 0",
+        replacement: "0",
+      },
+    ],
+    testFile: "./sim/cohorts/unfinished-bootstrap.test.ts",
+    testName: "has missed a rollback",
+  },
+  {
     bug: "a bootstrap node mistakes its own stall for unresponsive directory nodes, and replaces an acknowledged deployment",
     patches: [
       { file: "core/directory/claims.ts", original: "now > pending.endsAt + lateMs", replacement: "false" },

@@ -100,7 +100,15 @@ test("F1: a create request is not accepted until a majority of the voters has pe
   expect(bootstrapNode.claimed()).toEqual([]);
   expect(bootstrapNode.feed(durable(b))).toEqual([]);
   expect(bootstrapNode.feed(durable(b))).toEqual([]);
-  expect(bootstrapNode.feed(durable(c))).toEqual(["accept"]);
+  expect(bootstrapNode.feed(durable(a))).toEqual(["accept"]);
+});
+
+test("F2: a bootstrap node that lacks the snapshot publishes the record before it responds", () => {
+  const bootstrapNode = new Harness();
+  bootstrapNode.establish();
+  bootstrapNode.wait();
+  bootstrapNode.claimed();
+  expect(bootstrapNode.feed(failed(a), durable(b), durable(c))).toEqual(["publish"]);
 });
 
 test("F1: a create request is not accepted until the directory responds, and is refused if another record wins", () => {

@@ -328,7 +328,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     const { claim, alive, suspect } = claimed;
     const isFirst = claim?.record.group === record.group;
     const isKnownToAll = suspect.length === 0 && alive.every((node) => record.voters.includes(node));
-    if (!isFirst || !claim.isCertain || !isKnownToAll || this.#needsWitnesses)
+    // F9: without a record, the voters take this node's lack of the snapshot for a rollback.
+    if (!isFirst || !claim.isCertain || !isKnownToAll || !durable.has(this.#self) || this.#needsWitnesses)
       return this.#onClaimResult(record, lead, claim, now);
     // Every directory node granted the claim, so no other record can win. Every live node is a voter, so none
     // needs the directory to find this cohort. The leader can therefore publish the record later (rule F2).

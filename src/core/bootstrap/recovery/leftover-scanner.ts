@@ -17,6 +17,7 @@ import {
   isRemovedFromCohort,
   isFailedBootstrap,
   isUnpublished,
+  isUnrecorded,
   judgeMember,
   mayBeForgotten,
   mayHaveEnded,
@@ -185,7 +186,7 @@ export class LeftoverScanner {
         this.#steps.unshift(...this.#checksOf(this.#unchecked.splice(0)));
         return this.#next();
       case "ask-voters":
-        return this.#pollVoters(member);
+        return this.#pollVoters(member, living);
       case "ask-leader": {
         const holding = defined(living, "the cohort record that lists the voters");
         return this.#pollLeader(member, holding, holding.voters);
@@ -205,18 +206,23 @@ export class LeftoverScanner {
   }
 
   /**
-   * Drops the local Raft member if at least half of the voters do not know the cohort, which means that the
-   * bootstrap failed (rule F9).
+   * F9: drops the local Raft member if its bootstrap has failed. If the responses leave that open, the creation
+   * may have been acknowledged, and needs a recovery unless its voters can elect a leader (rule A9).
    */
-  #pollVoters({ record, serial }: Member): void {
-    const { group } = record;
+  #pollVoters({ record, serial }: Member, living: CohortRecord | undefined): void {
+    const { group, founder } = record;
     const voters = record.voters.filter((node) => node !== this.#self);
     this.#requesterFor(group)(
       { kind: "poll", cohort: { group, voters }, isPatient: true },
-      ({ member }, { responses }) =>
-        member?.serial === serial && isFailedBootstrap(member, countUnknownGroup(responses))
-          ? this.#drop(group)
-          : this.#next(),
+      ({ member }, { responses }) => {
+        if (member?.serial !== serial) return this.#next();
+        const strangers = countUnknownGroup(responses);
+        const isAbandoned = responses[voters.indexOf(founder)] === "unknown-group";
+        const silent = responses.filter((response) => response === "silent").length;
+        if (isFailedBootstrap(member, strangers + (isAbandoned ? silent : 0))) return this.#drop(group);
+        if (strangers > 0 && isUnrecorded(member, living)) this.#quorumRecovery.recoverIfForgotten(record);
+        this.#next();
+      },
     );
   }
 

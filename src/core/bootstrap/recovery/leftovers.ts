@@ -82,6 +82,11 @@ export function isFailedBootstrap({ record, isUntouched }: KeptMember, strangers
   return isUntouched && strangers >= record.voters.length / 2;
 }
 
+/** Returns true if the directory has no record of the member's epoch, and none of a live deployment. */
+export function isUnrecorded({ record }: KeptMember, living: CohortRecord | undefined): boolean {
+  return living === undefined || (living.deleted && living.epoch < record.epoch);
+}
+
 /**
  * A9: returns true if the cohort record names this cohort, but the cohort has no leader. The caller must
  * then check whether the voters have lost their state.

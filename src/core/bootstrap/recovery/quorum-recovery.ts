@@ -26,6 +26,7 @@ import { keepNewest } from "../../../model/keep-newest.ts";
 import { isStore } from "../../../model/storage/store.ts";
 import type { Instant } from "../../machine.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
+import { isUnrecorded } from "./leftovers.ts";
 import { lostVoters } from "./lost-voters.ts";
 import { majorityDefaults, MajorityWatch, type MajorityInput, type WatchedCohort } from "./majority-watch.ts";
 import type {
@@ -185,7 +186,8 @@ export class QuorumRecovery {
     const { send, deployment, group, contest, end } = attempt;
     if (contest !== undefined)
       return this.#gather(send, contest.record, (gathered) => this.#decide(attempt, gathered));
-    send({ kind: "look-up", deployment }, ({ member }, { record = member?.record }) => {
+    send({ kind: "look-up", deployment }, ({ member }, { record: living }) => {
+      const record = member !== undefined && isUnrecorded(member, living) ? member.record : living;
       // Another node has already recovered the deployment, or it was deleted.
       if (record === undefined || record.deleted || record.group !== group) return end();
       this.#gather(send, record, (gathered) => this.#decide(attempt, gathered));
