@@ -264,3 +264,16 @@ test("a first version with a closed port is no target for a rollback, and its su
   expect(view.rollout?.former.map(({ outcome }) => outcome)).toEqual(["replaced", "replaced"]);
   expect(versionWorks(view)).toBe(true);
 });
+
+test.each([
+  ["all nodes have protocol 7", protocolVersions],
+  ["a node has the previous release", [oldestProtocol, oldestProtocol]],
+] as const)("a first version whose host leads to its open port works if %s", async (_, versions) => {
+  await boot();
+  world.killAgent(world.node(3));
+  world.node(3).protocolVersions = versions;
+  await world.startAgent(world.node(3));
+  await world.run(5_000);
+  await release([tcp(81)], [80], host);
+  expect(versionWorks(await inspect())).toBe(true);
+});

@@ -8,6 +8,7 @@ import { openPortsMax, type PromiseTerms } from "../../../model/cohort/promise.t
 import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
+import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { openPortsOf } from "./open-ports.ts";
 import { routesSince } from "./port-routes.ts";
@@ -76,12 +77,16 @@ function tcpPortsOf(template: ReplicaTemplate): readonly number[] {
   return [...new Set(portsOf(template).flatMap((one) => (one.protocol === "tcp" ? one.container : [])))];
 }
 
-/** Returns whether no earlier version has worked, and clients reach none of the desired version's open ports. */
-export function isUnreachable(state: CohortState): boolean {
+/**
+ * Returns whether no earlier version has worked, and clients reach none of the desired version's open ports. The log
+ * has those ports only once all nodes have protocol 7.
+ */
+export function isUnreachable(state: CohortState, fleet: KnownFleet | undefined): boolean {
   const { promises, rollout, spec, templateHash } = state;
   const isClosed = (one: PromiseRecord): boolean =>
     one.templateHash === templateHash && hasClosedPort(one, "ready-without-port", "not-listening");
   if (lastThatRan(rollout) !== undefined || !promises.values().some(isClosed)) return false;
+  if (fleet !== undefined && outdatedNodeNames(fleet, 7).length > 0) return false;
   const routes = routesSince(state, { templateHash, ...spec }).filter(({ protocol }) => protocol === "tcp");
   return routes.length > 0 && !routes.some(({ port }) => openPortsOf(state, templateHash).includes(port));
 }

@@ -23,6 +23,7 @@ const exitReportMs = 350;
 export class TrialStatus {
   readonly #trialMs: number;
   #observations: Observations = new Map();
+  #fleet: LeaderStep["fleet"] | undefined;
   #isFirstProven: boolean | undefined;
   #passedVersion: number | undefined;
   #deadline: Instant | undefined;
@@ -42,10 +43,13 @@ export class TrialStatus {
   advance(step: LeaderStep): void {
     const { state, now, wallMs } = step;
     this.#deadline = undefined;
+    this.#fleet = step.fleet;
     this.#observations = observationsOf(state, this.#observations, now);
-    this.#isFirstProven ??= slotsThatRan(state.history, wallMs).size > 0 && !isUnreachable(state);
+    this.#isFirstProven ??=
+      slotsThatRan(state.history, wallMs).size > 0 && !isUnreachable(state, this.#fleet);
     if (state.job !== undefined || !this.#isUnderWay(state) || isStopped(state.spec)) return;
-    if (isUnreachable(state) || (state.rollout && state.rollout.version === this.#passedVersion)) return;
+    if (isUnreachable(state, this.#fleet) || (state.rollout && state.rollout.version === this.#passedVersion))
+      return;
     // Without an earlier working version, one replica's trial makes this version a target for a rollback.
     const firstEnds = state.promises.values().map((one) => this.#endOf(state, one, this.#observations));
     if (lastThatRan(state.rollout) === undefined && firstEnds.some((at) => at > -Infinity && at <= now))
@@ -67,7 +71,7 @@ export class TrialStatus {
     if (state === undefined || state.job !== undefined || !this.#isUnderWay(state)) return false;
     if ((state.rollout?.version ?? 1) === this.#passedVersion) return false;
     const hasCrashed = this.#observations.values().some(({ hasEverRelapsed }) => hasEverRelapsed);
-    return lastThatRan(state.rollout) !== undefined || hasCrashed || isUnreachable(state);
+    return lastThatRan(state.rollout) !== undefined || hasCrashed || isUnreachable(state, this.#fleet);
   }
 
   /** Returns whether the deployment's first version has yet to show that it works. */
@@ -79,7 +83,7 @@ export class TrialStatus {
   remainingMs(state: CohortState, now: Instant): ReadonlyMap<PromiseId, number> {
     const observations = observationsOf(state, this.#observations, now);
     const remaining = new Map<PromiseId, number>();
-    const listsZero = this.#isUnderWay(state) && !isUnreachable(state);
+    const listsZero = this.#isUnderWay(state) && !isUnreachable(state, this.#fleet);
     for (const promise of state.promises.values().filter(isRunning)) {
       const ms = Math.ceil(Math.max(0, this.#endOf(state, promise, observations) - now));
       if (observations.has(promise.id) && (ms > 0 || listsZero)) remaining.set(promise.id, ms);

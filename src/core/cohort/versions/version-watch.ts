@@ -51,7 +51,7 @@ export function watchVersion(step: LeaderStep, observations: Observations): Inst
       });
     return undefined;
   }
-  if (rolledOutReplicas(step) === undefined || isUnreachable(state)) return failure.dueAt;
+  if (rolledOutReplicas(step) === undefined || isUnreachable(state, step.fleet)) return failure.dueAt;
   // Probes end the trial sooner, but a crash within `trialMs` is still rolled back.
   const watchMs = Math.max(options.trialMs, spec.update?.watchMs ?? 0);
   const settledAt = Math.max(now, ...fresh.map(({ id }) => (observations.get(id)?.since ?? now) + watchMs));
