@@ -98,6 +98,25 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     await fleet.until(() => fleet.all.length === 0);
   });
 
+  test("a scale-down keeps the last ready replica while the remaining one fits on no machine", async () => {
+    const fleet = await Members.boot(seed);
+    await fleet.start(3, ordered);
+    const setAll = (to: "cordoned" | "open") =>
+      world.settle(
+        Promise.all(world.nodes.map(({ name }) => agent().fleet.availabilities.set(name, to))),
+        5_000,
+      );
+    await setAll("cordoned");
+    await fleet.drain(fleet.nodeOf("db-0"));
+    await fleet.until(() => fleet.events.includes("db-0 ended"));
+    await fleet.apply(1, ordered);
+    await fleet.run(15_000);
+    expect(fleet.ready.map(({ name }) => name)).toEqual(["db-1"]);
+    await setAll("open");
+    await fleet.until(() => fleet.events.includes("db-1 ended"));
+    expect(fleet.fewestReady).toBe(1);
+  });
+
   test.skipIf(!isLong)("a scale-down waits while a lower replica waits for its data", async () => {
     const fleet = await Members.boot(seed);
     const fields = { ...ordered, mounts: [{ volume: "data", target: "/data", perReplica: "true" }] };

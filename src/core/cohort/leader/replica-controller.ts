@@ -2,6 +2,7 @@
 import { causeText } from "../../../model/causes/cause.ts";
 import { usesData } from "../../../model/deployment/template.ts";
 import { parallelOf, unavailableMaxOf, waitsForCapacity } from "../../../model/deployment/update-policy.ts";
+import type { PromiseId } from "../../../model/ids.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { Instant } from "../../machine.ts";
 import type { Balance } from "../scheduling/balance.ts";
@@ -173,14 +174,22 @@ export class ReplicaController implements Controller {
     const fillable = needsFlag && outdatedNodeNames(step.fleet, 7).length > 0 ? [] : filling.slots;
     scheduler.advance(filled, fillable, joined(writers.reasons, preparation.reasons(step)));
     this.#waitFor(scheduler);
-    if (spec.ordinals === "ordered") this.#stopSurplus(step, pace, [...fillable, ...pace.waiting]);
+    if (spec.ordinals === "ordered") this.#stopSurplus(step, pace, toGo, [...fillable, ...pace.waiting]);
   }
 
   /** Takes one step of an ordered scale-down after each failed search for the `empty` slots, unless one has data. */
-  #stopSurplus(step: LeaderStep, pace: Pace, empty: readonly number[]): void {
+  #stopSurplus(
+    step: LeaderStep,
+    pace: Pace,
+    toGo: ReadonlyMap<PromiseId, unknown>,
+    empty: readonly number[],
+  ): void {
     const { scheduler } = this.#parts;
     if (!scheduler.isBackingOff(step.now) || scheduler.awaitsVolume) return;
     if (step.isInFlight("award") || step.isInFlight("release")) return;
+    // The freed capacity may not help, so the last ready replica stays, unless it must leave its node anyway.
+    const [last, other] = step.state.promises.values().filter(isAvailable);
+    if (last !== undefined && other === undefined && !toGo.has(last.id)) return;
     const unschedulable = empty.filter((slot) => !step.state.homes.has(slot)).length;
     for (const release of reconcile(step.state, step.isLost, { ...pace, unschedulable }).releases)
       step.propose({ kind: "release", ...release });
