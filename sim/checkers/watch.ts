@@ -12,6 +12,7 @@ import { defined } from "../../src/model/assert.ts";
 import type { HistoryEvent } from "../../src/model/cohort/event.ts";
 import { isDeployment } from "../../src/model/deployment/workload.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
+import { epochOf } from "../../src/model/ids.ts";
 import { watchSilenceMs, type WatchedDeployment, type WatchLine } from "../../src/model/watch/stream.ts";
 import { pause } from "../../src/ports/clock.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
@@ -116,6 +117,12 @@ export function leaderStates(world: World): ReadonlyMap<string, CohortState> {
 
 const firstEpochOf = ({ relations, epoch }: CohortState): number => relations?.first?.epoch ?? epoch;
 
+/** Returns the group that wrote an event: the cohort itself, or the ancestor from which it inherited the event. */
+function writerOf({ group, relations }: CohortState, { epoch }: HistoryEvent): string {
+  const ancestor = relations?.line.findLast((one) => epochOf(one.group) === epoch);
+  return epoch === epochOf(group) ? group : (ancestor?.group ?? "a forgotten ancestor");
+}
+
 export class WatchChecker {
   readonly violations: string[] = [];
   readonly #world: World;
@@ -132,8 +139,11 @@ export class WatchChecker {
    */
   readonly #deleted = new Map<string, number>();
   readonly #lineages = new Map<string, Set<string>>();
-  /** For each event label, its line numbers in all histories. Rival recoveries can each write an equal event. */
-  readonly #written = new Map<string, Set<number>>();
+  /**
+   * For each event label, the lines that have it, each identified by its lineage and number. Rival creations
+   * or recoveries can write equal events in the same millisecond, and a client receives all of them.
+   */
+  readonly #written = new Map<string, Set<string>>();
   /**
    * Lineages from which a client switched to a lineage that was created earlier. This is allowed only if the
    * abandoned lineage does not survive.
@@ -298,7 +308,8 @@ export class WatchChecker {
           this.#deleted.set(name, Math.max(this.#deleted.get(name) ?? 0, firstEpochOf(state)));
         for (const [at, event] of state.history.entries()) {
           const [label, number] = [labelOf(event), state.historyCount - state.history.length + at];
-          this.#written.set(label, (this.#written.get(label) ?? new Set<number>()).add(number));
+          const line = `${writerOf(state, event)} ${number}`;
+          this.#written.set(label, (this.#written.get(label) ?? new Set<string>()).add(line));
         }
       }
   }

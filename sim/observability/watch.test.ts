@@ -1,11 +1,11 @@
-import { afterEach, expect, test } from "bun:test";
+import { afterEach, expect, spyOn, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { readersMax } from "../../src/node/watch/watch-service.ts";
 import { seeds } from "../../test/rounds.ts";
-import { WatchClient, leaderStates } from "../checkers/watch.ts";
+import { WatchChecker, WatchClient, leaderStates } from "../checkers/watch.ts";
 import { featuresOf } from "../workloads/features.ts";
 import { storm } from "../workloads/storm.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
@@ -174,4 +174,31 @@ test("a client limited to one namespace gets only its lines and the nodes, and w
   reader.leave();
   await world.run(1_000);
   expect(await callsInAWhile()).toEqual(unwatched);
+});
+
+test("the checker accepts equal events from both sides of a partition, and detects a repeated event", async () => {
+  await fleet(2);
+  const checker = new WatchChecker(world);
+  const moveTo = spyOn(WatchClient.prototype, "moveTo");
+  checker.act();
+  const client = moveTo.mock.contexts.find((one) => one instanceof WatchClient);
+  moveTo.mockRestore();
+  world.net.cut(world.node(1).id, world.node(2).id);
+  await world.run(10_000);
+  const spec = { ...web, replicas: 1, template: singleContainer({ image: "web" }) };
+  const asked = world.nodes.map((node) => agentOf(node).deployments.declare(spec, options()));
+  for (const one of asked) await done(one);
+  await world.run(1_000);
+  world.net.healAll();
+  await world.run(30_000);
+  await checker.checkFinal();
+  const events = defined(client?.events.get("shop/web"), "the client's events");
+  const created = events.filter(({ number }) => number === 1);
+  const first = defined(created[0], "a first event");
+  expect(created).toEqual([first, first]);
+  expect(checker.violations).toEqual([]);
+
+  events.push(first);
+  await checker.checkFinal();
+  expect(checker.violations).toEqual([expect.stringContaining("W5: delivered 3 times")]);
 });
