@@ -8,7 +8,7 @@ import type { CohortRecord } from "../../src/model/cohort/cohort-record.ts";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import type { Overlay, OverlayService } from "../../src/ports/overlay.ts";
 import type { Store } from "../../src/ports/store.ts";
-import { activity, changes, difference } from "./convergence.ts";
+import { activity, changes, difference, replicatedActivity } from "./convergence.ts";
 import { CohortCreations, type WatchedFleet } from "./cohort-creations.ts";
 import { imageDifference } from "./images.ts";
 import { NetworkChecker, networkDifference } from "./network.ts";
@@ -253,6 +253,24 @@ test("X1 accepts a deletion in a restored log that is shorter than the lost one"
     ledger.markRestoredSince("web", takenAt);
     await ledger.checkFinal(["web"]);
     expect(ledger.violations).toEqual([]);
+  });
+});
+
+test("convergence accepts a follower that applies the last entry after its leader (seed 122700890)", async () => {
+  await withFleet({}, async ({ world, ledger }) => {
+    await world.run(10_000);
+    const indexes = (): Set<number | undefined> =>
+      new Set(world.live.map(({ agent }) => agent?.cohorts()[0]?.state?.index));
+    expect(difference(world, ledger, ["web"])).toBeUndefined();
+    // The request adds a log entry but changes no replica.
+    const request = defined(world.node(1).agent, "the first node's agent").deployments.scale(key, 3, {
+      requestId: "r2",
+    });
+    expect(await world.until(() => indexes().size > 1, 5_000, 0.1)).toBe(true);
+    const before = await replicatedActivity(world, 5_000);
+    await world.settle(request, 5_000);
+    await world.run(10_000);
+    expect(changes(before, activity(world))).toBe("");
   });
 });
 

@@ -1,4 +1,5 @@
 /** Convergence checks of the simulator: conditions that must become true after the injected faults end. */
+import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
 import { causeText } from "../../src/model/causes/cause.ts";
 import { endpointsOf } from "../../src/core/cohort/endpoints.ts";
 import { isWaiting } from "../../src/core/cohort/dependencies.ts";
@@ -255,6 +256,20 @@ export function activity(world: World): string {
       labelsAndTaints.push(`${node.name} ${promise}`);
   }
   return labelsAndTaints.sort().join("\n");
+}
+
+/**
+ * Returns `activity` once all live members have applied their leader's log, or after `limitMs`. A follower
+ * applies an entry later than its leader, and that delay is not new activity.
+ */
+export async function replicatedActivity(world: World, limitMs: number): Promise<string> {
+  const isReplicated = ({ isLeader, state }: CohortMember): boolean =>
+    !isLeader || state?.status !== "active" || membersDifference(world, state) === undefined;
+  await world.until(
+    () => world.live.flatMap(({ agent }) => agent?.cohorts() ?? []).every(isReplicated),
+    limitMs,
+  );
+  return activity(world);
 }
 
 /**

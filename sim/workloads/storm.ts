@@ -12,6 +12,7 @@ import {
   changes,
   difference,
   isRefusedAfterFailure,
+  replicatedActivity,
   isUneven,
   memberWithoutLeader,
 } from "../checkers/convergence.ts";
@@ -481,7 +482,7 @@ class Storm {
     // A replica that has just moved is awake until its idle time has passed.
     await world.until(() => !this.#isAboutToSleep(), moveMs, stepMs);
     // Replicas may move one by one for as long as the load is uneven.
-    let before = activity(world);
+    let before = await replicatedActivity(world, moveMs);
     for (let turn = 0, last = ""; isUneven(world) && last !== before && turn < rebalanceRoundsMax; turn++) {
       last = before;
       // Virtual time is expensive in a large fleet, so its wait ends once the load is even.
@@ -489,7 +490,7 @@ class Storm {
       else await world.until(() => !isUneven(world) && this.#hasConverged(), balanceMs, moveMs);
       // The last replica may still be moving.
       if (!isUneven(world)) await world.run(moveMs);
-      before = activity(world);
+      before = await replicatedActivity(world, moveMs);
     }
     await outlastKeepalives(world, members);
     const quiet = new QuietChecker(world);
