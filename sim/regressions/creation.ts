@@ -126,12 +126,36 @@ export const creation: readonly Regression[] = [
     patches: [
       {
         file: "core/bootstrap/recovery/leftover-scanner.ts",
-        original: "isAbandoned ? silent : 0",
-        replacement: "0",
+        original: "isAbandoned &&",
+        replacement: "false &&",
       },
     ],
     testFile: "./sim/cohorts/unfinished-bootstrap.test.ts",
     testName: "has missed a rollback",
+  },
+  {
+    bug: "a voter drops an acknowledged creation if the bootstrap node is restored and a voter is silent (seed 122701128)",
+    patches: [
+      {
+        file: "core/bootstrap/recovery/leftover-scanner.ts",
+        original: "this.#quorumRecovery.isDead(node)",
+        replacement: "true",
+      },
+    ],
+    testFile: "./sim/cohorts/unfinished-bootstrap.test.ts",
+    testName: "restored while a live voter is silent",
+  },
+  {
+    bug: "an acknowledged creation is lost without a warning if the bootstrap node is restored and a voter is dead",
+    patches: [
+      {
+        file: "core/bootstrap/recovery/leftover-scanner.ts",
+        original: "if (spec !== undefined)",
+        replacement: "if (false)",
+      },
+    ],
+    testFile: "./sim/cohorts/unfinished-bootstrap.test.ts",
+    testName: "restored while a voter is dead",
   },
   {
     bug: "a bootstrap node mistakes its own stall for unresponsive directory nodes, and replaces an acknowledged deployment",

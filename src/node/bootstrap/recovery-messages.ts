@@ -179,6 +179,11 @@ export function logRecovery(logger: Logger, event: RecoveryEvent): void {
         group: event.group,
         holding: event.holding,
       });
+    case "creation-dropped":
+      return logger.warn(
+        "an interrupted creation has been discarded; apply it again if its request had succeeded",
+        { logCode: "discarded-creation", ...discardedSpecFields(event.spec) },
+      );
     case "declared-in-vain":
       return logger.warn(
         "a deployment was deleted while this cohort was unreachable; later changes made here are discarded",

@@ -180,7 +180,7 @@ export class Recovery {
       case "event":
         if (effect.event.kind === "unlinked" && this.#ports.discovery.isIsolated)
           return logger.warn(isolatedNote);
-        if (effect.event.kind === "declared-in-vain" && effect.event.lostId !== undefined)
+        if ("lostId" in effect.event && effect.event.lostId !== undefined)
           this.#ports.discardedList.add({ id: effect.event.lostId, ...namesOf(effect.event.spec) });
         return logRecovery(logger, effect.event);
       default:

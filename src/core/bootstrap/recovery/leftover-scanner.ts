@@ -218,8 +218,15 @@ export class LeftoverScanner {
         if (member?.serial !== serial) return this.#next();
         const strangers = countUnknownGroup(responses);
         const isAbandoned = responses[voters.indexOf(founder)] === "unknown-group";
-        const silent = responses.filter((response) => response === "silent").length;
-        if (isFailedBootstrap(member, strangers + (isAbandoned ? silent : 0))) return this.#drop(group);
+        const silent = voters.filter((_node, at) => responses[at] === "silent");
+        if (isFailedBootstrap(member, strangers)) return this.#drop(group);
+        if (isAbandoned && isFailedBootstrap(member, strangers + silent.length)) {
+          // The bootstrap node may instead have lost its disk writes. Only the silent voters can show that.
+          if (!silent.every((node) => this.#quorumRecovery.isDead(node))) return this.#next();
+          const spec = member.newest?.spec;
+          if (spec !== undefined) this.#context.emitEvent({ kind: "creation-dropped", spec, lostId: group });
+          return this.#drop(group);
+        }
         if (strangers > 0 && isUnrecorded(member, living)) this.#quorumRecovery.recoverIfForgotten(record);
         this.#next();
       },

@@ -282,6 +282,8 @@ export type RecoveryEvent =
    */
   /** `lostId` identifies a change that the deletion of its own cohort did not know. */
   | { readonly kind: "declared-in-vain"; readonly spec: DeploymentSpec; readonly lostId?: string }
+  /** F9: a creation was discarded although it may have been acknowledged. */
+  | { readonly kind: "creation-dropped"; readonly spec: DeploymentSpec; readonly lostId: string }
   | {
       readonly kind: "failed";
       readonly at: "founding" | "yielding" | "confirming" | "leftovers";

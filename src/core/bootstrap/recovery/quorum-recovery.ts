@@ -86,7 +86,7 @@ export class QuorumRecovery {
   /** Cohorts with an A9 attempt in progress. */
   readonly #trying = new Set<GroupId>();
   #isLinked = true;
-  #hasDeadNodes = false;
+  #dead: readonly NodeId[] = [];
   /** The dead nodes if all of them are known to be off, and otherwise empty. */
   #off: ReadonlySet<NodeId> = new Set();
 
@@ -109,13 +109,17 @@ export class QuorumRecovery {
     return this.#watch?.hasUntried === true;
   }
 
+  isDead(node: NodeId): boolean {
+    return this.#dead.includes(node);
+  }
+
   tick(): void {
     this.#stepWatch({ kind: "timeout" });
   }
 
   fleetChanged(fleet: FleetInput): void {
     const { alive, dead, off = [], unlisted = [] } = fleet;
-    this.#hasDeadNodes = dead.length > 0;
+    this.#dead = dead;
     this.#off = new Set(off.length === dead.length ? off : []);
     const lost = [...dead, ...unlisted];
     const cohorts = watchedCohorts({ ...fleet, dead: lost });
@@ -239,7 +243,7 @@ export class QuorumRecovery {
     );
     if (!others.every((group) => isDescendant(record, group))) return false;
     // A voter that does not know the cohort may have left it for a successor on the dead nodes.
-    return !this.#hasDeadNodes || (newest !== undefined && !responses.includes("unknown-group"));
+    return this.#dead.length === 0 || (newest !== undefined && !responses.includes("unknown-group"));
   }
 
   /** A8: returns true if every voter has responded or is known to be off, and no other node is silent. */
