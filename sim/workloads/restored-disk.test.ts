@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { LogReader } from "../checkers/logs.ts";
+import { cut, inFleet } from "../cohorts/recovery-fleet.ts";
 import { key, OneVolume } from "../storage/one-volume.ts";
 import { RestoredDisk, takeSnapshot } from "./restored-disk.ts";
 
@@ -33,4 +34,32 @@ test("a lost change of voters exempts a cohort only once no member with that cha
   for (const node of world.live) if (node !== lagging) world.powerOff(node);
   disk.observe();
   expect(disk.exempt).toEqual([...states]);
+});
+
+test("entries that only the restored machine had exempt a lineage, although it also stores a newer one", async () => {
+  await inFleet(2, async (fleet) => {
+    const { world } = fleet;
+    const logs = new LogReader(world);
+    await fleet.write("declare");
+    await fleet.whole(3, 10_000);
+    await world.run(2_000);
+    const [voter, learner] = await fleet.votersFirst();
+    const restored = defined(learner, "a learner");
+    const stored = () => logs.statesOn(restored).toSorted((a, b) => a.epoch - b.epoch || a.index - b.index);
+    const original = stored().at(-1)?.group;
+    cut(world, [restored]);
+    await world.run(30_000);
+    const rival = defined(stored().at(-1), "a recovered state").group;
+    expect(rival).not.toBe(original);
+    const snapshot = takeSnapshot(world, logs, restored);
+    await fleet.write(4, restored);
+    for (const replicas of [5, 6]) await fleet.write(replicas, voter);
+
+    // The original lineage takes precedence, and its new epoch arrives before the rival ends.
+    world.net.healAll();
+    expect(await world.until(() => stored().at(-1)?.group === original, 30_000, 1)).toBe(true);
+    expect(stored().map(({ group }) => group)).toContain(rival);
+    const disk = new RestoredDisk(world, logs, snapshot, () => world.powerOff(restored));
+    expect(disk.exempt.map(({ group }) => group)).toEqual([rival]);
+  });
 });

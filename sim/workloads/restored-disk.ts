@@ -4,7 +4,7 @@
  */
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import { bootstrapIndex } from "../../src/model/cohort/cohort-record.ts";
-import type { DeploymentId, GroupId } from "../../src/model/ids.ts";
+import type { GroupId } from "../../src/model/ids.ts";
 import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
 import type { LogReader } from "../checkers/logs.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
@@ -16,7 +16,8 @@ interface Position {
   readonly commitIndex: number;
 }
 
-type Positions = ReadonlyMap<DeploymentId, Position>;
+/** A position for each stored lineage, with the newest last. A node can store rival lineages of a deployment. */
+type Positions = readonly Position[];
 
 /** A cohort whose newest entries the restored machine has lost. */
 interface Loss {
@@ -63,13 +64,14 @@ export class RestoredDisk {
     this.#logs = logs;
     this.node = node;
     this.takenAt = takenAt;
-    this.#pending = [...positionsOf(logs, node)].flatMap(
-      ([id, now]) => this.#lossOf(now, positions.get(id)) ?? [],
-    );
+    this.#pending = positionsOf(logs, node).flatMap((now, _, all) => {
+      const before = positions.find(({ state }) => state.group === now.state.group);
+      // An older lineage that the snapshot lacks, such as a cancelled creation, has no log to continue.
+      if (before === undefined && now !== newestOf(all, now.state)) return [];
+      return this.#lossOf(now, before ?? newestOf(positions, now.state)) ?? [];
+    });
     const stored = new Set(world.nodes.flatMap((one) => logs.statesOn(one)).map(({ group }) => group));
-    this.revived = [...positions.values()].flatMap(({ state: { group } }) =>
-      stored.has(group) ? [] : group,
-    );
+    this.revived = positions.flatMap(({ state: { group } }) => (stored.has(group) ? [] : group));
     powerOff();
     world.trace(`disk of ${node.name} is restored to ${takenAt.toFixed(0)} ms`);
     node.disk.restore(image);
@@ -126,17 +128,18 @@ function hasOtherLeader({ leader }: CohortMember, node: SimulatedNode): boolean 
 
 /** The applied state would not do, because a member that has just restarted has not applied its whole log. */
 function positionsOf(logs: LogReader, node: SimulatedNode): Positions {
-  // The last entry wins, so that a cancelled creation does not hide the deployment's real group.
   const stored = logs.statesOn(node).toSorted((a, b) => a.epoch - b.epoch || a.index - b.index);
-  return new Map(
-    stored.flatMap((state) => {
-      const member = node.agent?.cohorts().find(({ id }) => id === state.group);
-      // A voter creates the member of a new cohort up to 250 ms after it has stored the first snapshot.
-      const initial = state.index === bootstrapIndex ? { ...state, commitIndex: state.index } : undefined;
-      const status = member?.status() ?? initial;
-      if (status === undefined) return [];
-      const { voters, commitIndex } = status;
-      return [[state.deployment, { state, voters, commitIndex }]];
-    }),
-  );
+  return stored.flatMap((state) => {
+    const member = node.agent?.cohorts().find(({ id }) => id === state.group);
+    // A voter creates the member of a new cohort up to 250 ms after it has stored the first snapshot.
+    const initial = state.index === bootstrapIndex ? { ...state, commitIndex: state.index } : undefined;
+    const status = member?.status() ?? initial;
+    if (status === undefined) return [];
+    const { voters, commitIndex } = status;
+    return { state, voters, commitIndex };
+  });
+}
+
+function newestOf(positions: Positions, { deployment }: CohortState): Position | undefined {
+  return positions.findLast(({ state }) => state.deployment === deployment);
 }
