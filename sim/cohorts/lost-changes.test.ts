@@ -8,6 +8,7 @@ import { isolate } from "../workloads/exclusive.ts";
 import { templateOf } from "../workloads/profile.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import {
+  acknowledged,
   boot,
   heal,
   key,
@@ -227,5 +228,31 @@ test.each([0, 1])(
     );
     expect(ledger.activeCohort("web")).toBeUndefined();
     expect(await lostWrites()).toEqual([]);
+  },
+);
+
+test.each(["deployment", "document"])(
+  "a %s with an empty log is reported if it loses to the deletion of a concurrent creation after a restart",
+  async (kind) => {
+    await boot();
+    await partition();
+    const [other, creator] = [world.node(1), world.node(3)];
+    if (kind === "document") {
+      await put(other, "first");
+      await remove(other, "removal");
+      await put(creator, "second");
+    } else {
+      await write(other, "r1", "declare");
+      await write(other, "r2", "delete");
+      // Without replicas, the leader writes nothing after the bootstrap.
+      const spec = { ...key, replicas: 0, template: templateOf("web", 0) };
+      await acknowledged(agentOf(creator).deployments.declare(spec, { requestId: "r3", createOnly: false }));
+    }
+    world.killAgent(creator);
+    world.net.healAll();
+    await world.startAgent(creator);
+    await heal();
+    expect(world.logged("discarded-by-deletion")).toHaveLength(1);
+    expect(world.logged("conflict-warning")).toHaveLength(1);
   },
 );

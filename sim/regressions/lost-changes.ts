@@ -120,4 +120,16 @@ export const lostChanges: readonly Regression[] = [
     testFile,
     testName: "the interrupted creation of a large document",
   },
+  {
+    bug: "a creation loses to the tombstone of a concurrent first creation without a warning (seed 122701959)",
+    patches: [
+      {
+        file: "node/bootstrap/unmerged-changes.ts",
+        original: "isSeriesKnown(winner)",
+        replacement: "winner.series !== undefined",
+      },
+    ],
+    testFile,
+    testName: "with an empty log is reported",
+  },
 ];

@@ -123,10 +123,15 @@ type Descent = Pick<CohortRecord, "group" | "ancestry" | "series">;
  */
 export function isRelated(one: Descent, before: readonly GroupId[], holding: Descent): boolean {
   if (hasCommonGroup([...groupsOf(one), ...before], holding)) return true;
-  const areSeriesKnown = [one, holding].every((it) => it.series !== undefined || creationEpochOf(it) === 1);
+  const areSeriesKnown = [one, holding].every(isSeriesKnown);
   return (
     creationEpochOf(one) >= creationEpochOf(holding) || (areSeriesKnown && !isSameOrSuccessor(holding, one))
   );
+}
+
+/** Returns whether the predecessors are known. A creation in epoch 1 has none, and an old record may omit them. */
+export function isSeriesKnown(one: Descent): boolean {
+  return one.series !== undefined || creationEpochOf(one) === 1;
 }
 
 /**

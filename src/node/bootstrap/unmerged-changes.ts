@@ -11,6 +11,7 @@ import {
   groupsBefore,
   isRelated,
   isSameOrSuccessor,
+  isSeriesKnown,
 } from "../../model/cohort/ancestry.ts";
 import type { Ancestor, CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { specChecksumOf, type LostChange } from "../../model/cohort/conflict.ts";
@@ -93,7 +94,7 @@ function isChangedAfterFork(state: CohortState, own: CohortRecord, winner: Cohor
   const theirs = { group: winner.group, specVersion: Infinity, line: predecessorsOf(winner) };
   const common = commonVersion(branchOf(state), theirs);
   if (common > 0) return state.specVersion > common;
-  if (winner.deleted && winner.series !== undefined && !isSameOrSuccessor(winner, own)) return true;
+  if (winner.deleted && isSeriesKnown(winner) && !isSameOrSuccessor(winner, own)) return true;
   return state.specVersion > (state.relations?.line.at(-1)?.specVersion ?? Infinity);
 }
 
