@@ -91,6 +91,14 @@ export class LogReader {
     return Math.max(snapshot?.index ?? 0, ...(disk.logs.get(group)?.keys() ?? []));
   }
 
+  /** Returns the term of the node's entry at `index`, or of its snapshot if the log lacks that entry, or 0. */
+  termOn(node: SimulatedNode, group: GroupId, index = this.lastIndexOn(node, group)): number {
+    const entry = node.disk.logs.get(group)?.get(index);
+    if (entry !== undefined) return decodeAs(entrySchema, entry).term;
+    const bytes = node.disk.records.get("snapshots")?.get(group);
+    return (bytes && decodeAs(storedSnapshotSchema, bytes).snapshot)?.term ?? 0;
+  }
+
   #stateInSnapshot(bytes: Uint8Array): CohortState | undefined {
     if (!this.#states.has(bytes)) {
       const { snapshot } = decodeAs(storedSnapshotSchema, bytes);

@@ -1,8 +1,9 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { LogReader } from "../checkers/logs.ts";
-import { cut, inFleet } from "../cohorts/recovery-fleet.ts";
+import { cut, inFleet, spec } from "../cohorts/recovery-fleet.ts";
 import { key, OneVolume } from "../storage/one-volume.ts";
+import type { SimulatedNode } from "../world/world.ts";
 import { RestoredDisk, takeSnapshot } from "./restored-disk.ts";
 
 test("a lost change of voters exempts a cohort only once no member with that change is available", async () => {
@@ -61,5 +62,35 @@ test("entries that only the restored machine had exempt a lineage, although it a
     expect(stored().map(({ group }) => group)).toContain(rival);
     const disk = new RestoredDisk(world, logs, snapshot, () => world.powerOff(restored));
     expect(disk.exempt.map(({ group }) => group)).toEqual([rival]);
+  });
+});
+
+test("a former leader's uncommitted entries do not count as copies of the lost entries", async () => {
+  await inFleet(3, async (fleet) => {
+    const { world } = fleet;
+    const logs = new LogReader(world);
+    await fleet.write("declare");
+    await fleet.whole(3, 10_000);
+    await world.run(2_000);
+    const leader = world.live.find(({ agent }) => agent?.cohorts()[0]?.isLeader);
+    const indexOn = (node: SimulatedNode) => defined(logs.statesOn(node)[0], "a state").index;
+    const former = defined(leader, "a leader");
+    const others = world.nodes.filter((node) => node !== former);
+    const committed = indexOn(former);
+    const snapshot = takeSnapshot(world, logs, defined(others[0], "a follower"));
+
+    // The former leader stores entries that never commit, and its successor uses their indexes.
+    cut(world, [former]);
+    for (const replicas of [4, 5, 6, 7])
+      void former.agent?.deployments.scale(spec, replicas, { requestId: `scale-${replicas}` });
+    expect(await world.until(() => others.every((node) => indexOn(node) > committed), 2_500, 1)).toBe(true);
+    expect(indexOn(former)).toBeGreaterThanOrEqual(indexOn(snapshot.node));
+    world.net.healAll();
+    const disk = new RestoredDisk(world, logs, snapshot, () => world.powerOff(snapshot.node));
+    expect(disk.exempt).toEqual([]);
+
+    world.powerOff(defined(others[1], "the voter with the entries"));
+    disk.observe();
+    expect(disk.exempt).toHaveLength(1);
   });
 });

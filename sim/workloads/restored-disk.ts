@@ -6,6 +6,8 @@ import type { CohortState } from "../../src/core/cohort/state.ts";
 import { bootstrapIndex } from "../../src/model/cohort/cohort-record.ts";
 import type { GroupId } from "../../src/model/ids.ts";
 import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
+import { encodeState } from "../../src/core/cohort/state-codec.ts";
+import { canonicalJson } from "../../src/model/canonical-json.ts";
 import type { LogReader } from "../checkers/logs.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
@@ -91,17 +93,19 @@ export class RestoredDisk {
 
   #lossOf({ state, voters, commitIndex }: Position, before: Position | undefined): Loss | undefined {
     const hasSameVoters = before === undefined || before.voters.join() === voters.join();
-    const hasSameState = before?.state.group === state.group && before.state.index === state.index;
+    const hasSameState = before !== undefined && textOf(before.state) === textOf(state);
     if (hasSameState && hasSameVoters) return undefined;
     const hasEntries = ({ group, index }: CohortState): boolean =>
       group === state.group && index >= state.index;
     // A Raft configuration change is not a command, so the state's index does not count it.
     const hasVoters = (node: SimulatedNode): boolean =>
       hasSameVoters || this.#logs.lastIndexOn(node, state.group) >= commitIndex;
-    const holders = this.#world.nodes.filter(
-      (node) =>
-        node !== this.node && !node.isGone && this.#logs.statesOn(node).some(hasEntries) && hasVoters(node),
-    );
+    // A log that ends in an earlier term has other, uncommitted entries at the same indexes.
+    const lastLost = hasSameVoters ? state.index : Math.max(state.index, commitIndex);
+    const term = this.#logs.termOn(this.node, state.group, lastLost);
+    const holders = this.#world.nodes
+      .filter((node) => node !== this.node && !node.isGone && this.#logs.termOn(node, state.group) >= term)
+      .filter((node) => this.#logs.statesOn(node).some(hasEntries) && hasVoters(node));
     if (hasSameVoters && holders.filter(({ id }) => voters.includes(id)).length > voters.length / 2)
       return undefined;
     return { state, holders: holders.map((node) => ({ node, life: node.life })) };
@@ -120,6 +124,11 @@ export class RestoredDisk {
         .map(({ id, state }) => `${id} ${state?.index}`);
     return holders.some(({ node }) => followed(node).some((one) => followed(this.node).includes(one)));
   }
+}
+
+/** Equal indexes do not imply equal states, because a later leader can replace an uncommitted entry. */
+function textOf(state: CohortState): string {
+  return canonicalJson(encodeState(state));
 }
 
 function hasOtherLeader({ leader }: CohortMember, node: SimulatedNode): boolean {
