@@ -256,3 +256,29 @@ test.each(["deployment", "document"])(
     expect(world.logged("conflict-warning")).toHaveLength(1);
   },
 );
+
+test.each(["deleted", "live"])(
+  "a deletion reaches an isolated lineage after its tombstone has lost to a concurrent creation that is %s",
+  async (rival) => {
+    await boot();
+    ledger.canTie = true;
+    const [other, deleter] = [world.node(1), world.node(2)];
+    isolate(world, other);
+    await world.run(10_000);
+    await write(deleter, "r1", "declare");
+    // The second creation has a later epoch, and so the higher rank.
+    await write(other, "r2", "declare");
+    await write(other, "r3", "delete");
+    await write(other, "r4", "declare");
+    await partition();
+    await write(deleter, "r5", "delete");
+    if (rival === "deleted") await write(other, "r6", "delete");
+    world.net.healAll();
+    await partition();
+    if (rival === "live") await write(other, "r6", "delete");
+    await world.run(2 * defaultCohortOptions.lingerMs);
+    await heal();
+    expect(await lostWrites()).toEqual([]);
+    expect(ledger.activeCohort("web")).toBeUndefined();
+  },
+);

@@ -132,4 +132,12 @@ export const lostChanges: readonly Regression[] = [
     testFile,
     testName: "with an empty log is reported",
   },
+  {
+    bug: "a deletion is forgotten when its tombstone loses to a concurrent creation (seed 122702537)",
+    patches: [
+      { file: "node/bootstrap/late-deletion.ts", original: "[loser, ...earlier]", replacement: "[loser]" },
+    ],
+    testFile,
+    testName: "a deletion reaches an isolated lineage",
+  },
 ];

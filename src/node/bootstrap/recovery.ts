@@ -29,7 +29,7 @@ import { namesOf, reportDiscarded, sendReport } from "./discarded-changes.ts";
 import { recoverCohort } from "./recover-cohort.ts";
 import { fleetInputOf, localStateOf, surveyOf, type HoldingsPorts } from "./recovery-inputs.ts";
 import { repairHidden, type ForeignTombstonePorts } from "./foreign-tombstones.ts";
-import { deliverLateDeletion } from "./late-deletion.ts";
+import { LateDeletions } from "./late-deletion.ts";
 import { settleBootstrap, type LateBootstrapPorts } from "./late-bootstrap.ts";
 import { runRecoveryQuery, type RecoveryQueryPorts } from "./recovery-queries.ts";
 import { queryTimeoutMs } from "./propose.ts";
@@ -62,7 +62,8 @@ export class Recovery {
     this.#machine = new RecoveryMachine({ self: ports.peers.self, recoverAfterMs }, ports.clock.now());
     ports.discovery.serve(methods.remains, ({ newest, held }) => newest !== undefined || held.length > 0);
     serveWitnesses(ports);
-    ports.directory.onDeposed((loser, winner) => void deliverLateDeletion(ports, loser, winner));
+    const lateDeletions = new LateDeletions(ports);
+    ports.directory.onDeposed((loser, winner) => lateDeletions.deposed(loser, winner));
     ports.directory.onHidden((entries) => void repairHidden({ ...ports, recovery: this }, entries));
   }
 
