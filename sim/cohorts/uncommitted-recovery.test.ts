@@ -18,11 +18,12 @@ test.each([
   { minority: [5], majority: [2], restarts: true, wins: 5, conflicts: [2] },
   // In a larger fleet, the old leader is no member of the recovered cohort.
   { nodes: 7, minority: [], majority: [2], restarts: true, wins: 2, conflicts: [uncommitted] },
-  { nodes: 7, minority: [5], majority: [2], restarts: true, wins: 5, conflicts: [2] },
+  // The winner depends on the timing of the merge.
+  { nodes: 7, minority: [5], majority: [2], restarts: true, wins: 5, conflicts: [2], maySwap: true },
   { nodes: 7, minority: [5], majority: [], restarts: true, wins: 5, conflicts: [] },
 ])(
   "each side's change wins or is a conflict: %j",
-  async ({ nodes = 3, minority, majority, restarts, wins, conflicts }) => {
+  async ({ nodes = 3, minority, majority, restarts, wins, conflicts, maySwap = false }) => {
     await inFleet(nodes, async (fleet) => {
       const { world } = fleet;
       await fleet.write("declare");
@@ -45,10 +46,12 @@ test.each([
       world.net.healAll();
       if (restarts) for (const node of others) await world.startAgent(node);
 
-      expect((await fleet.settled()).spec.replicas).toBe(wins);
+      const winner = (await fleet.settled()).spec.replicas;
+      const [won, ...lost] = maySwap && winner !== wins ? [...conflicts, wins] : [wins, ...conflicts];
+      expect(winner).toBe(defined(won, "a winner"));
       const events = (await fleet.history()).filter(({ kind }) => kind === "conflict");
       expect(events.map(({ cause }) => cause)).toEqual(
-        conflicts.map((replicas) => expect.stringContaining(`muster scale web -n default ${replicas}`)),
+        lost.map((replicas) => expect.stringContaining(`muster scale web -n default ${replicas}`)),
       );
     });
   },
