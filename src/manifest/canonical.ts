@@ -4,7 +4,7 @@ export function sortedByKey<Value>(values: Readonly<Record<string, Value>>): Rea
   return Object.fromEntries(Object.entries(values).sort(([a], [b]) => order(a, b)));
 }
 
-export function uniqueSorted(names: readonly string[]): readonly string[] {
+export function uniqueSorted<Text extends string>(names: readonly Text[]): readonly Text[] {
   return [...new Set(names)].toSorted(order);
 }
 

@@ -22,6 +22,7 @@ const settingNames = Object.keys({
   aliases: true,
   aliasMaps: true,
   allowPorts: true,
+  exposure: true,
   programs: true,
   application: true,
   after: true,

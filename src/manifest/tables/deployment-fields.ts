@@ -46,6 +46,7 @@ export interface DeploymentFields
       | "after"
       | "place"
       | "holder"
+      | "exposure"
       | keyof Scaling
       | keyof MixedReach
       | keyof ReachMaps

@@ -60,8 +60,10 @@ export const argumentsForm: Form<readonly string[] | undefined> = {
 };
 
 /** Returns the form of an unordered set of strings, omitted from the spec when empty. */
-export function textSet(list: Checked<readonly string[]>): Form<readonly string[] | undefined> {
-  const unlessEmpty = (texts: readonly string[]) => (texts.length === 0 ? undefined : texts);
+export function textSet<Text extends string>(
+  list: Checked<readonly Text[]>,
+): Form<readonly Text[] | undefined> {
+  const unlessEmpty = (texts: readonly Text[]) => (texts.length === 0 ? undefined : texts);
   return {
     schema: v.optional(v.pipe(list, v.transform(unlessEmpty)), []),
     write: (texts) => texts,

@@ -3,6 +3,7 @@ import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
 import { formatDuration } from "../../format/duration.ts";
 import {
+  destinations,
   networkModes,
   nodeAsHost,
   ofMachine,
@@ -272,6 +273,15 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     ],
     compose: undefined,
     otherNames: ["extra_hosts", "hostAliases"],
+  },
+  reach: {
+    form: textSet(listOf("a list such as [machines]", choice(destinations))),
+    type: "list of machines or metadata",
+    meaning:
+      "Lets the replica connect to every port of the fleet's machines, or to a cloud's metadata service. Requires an operator.",
+    example: "[machines]",
+    flags: [],
+    compose: undefined,
   },
   sysctls: {
     form: optionalTextMap(sysctlNames),

@@ -61,7 +61,7 @@ export function unconvertedHash(templateHash: string): string {
   return templateHash.slice(Math.max(0, baseHash(templateHash).length - digestLength));
 }
 
-export interface SpecVersion extends Omit<Reach, "aliasMaps" | "allowPorts"> {
+export interface SpecVersion extends Omit<Reach, "aliasMaps" | "allowPorts" | "exposure"> {
   readonly templateHash: string;
   readonly replicas: number;
   /** Stands for `aliasMaps` and `allowPorts`, which may be too long for a header. */

@@ -310,6 +310,10 @@ export interface ContainerTemplate extends RuntimeSettings {
 export const networkModes = ["host", "none", "internal"] as const;
 export type NetworkMode = (typeof networkModes)[number];
 
+/** `machines` is every port of the fleet's machines, and `metadata` is a cloud's metadata service. */
+export const destinations = ["machines", "metadata"] as const;
+export type Destination = (typeof destinations)[number];
+
 /** The value, as in Docker, that makes a replica share a Linux namespace with the host. */
 export const ofMachine = "host";
 
@@ -410,6 +414,11 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly subdomain?: string;
   /** By default, the replica has its own network namespace with outbound access. */
   readonly networkMode?: NetworkMode;
+  /**
+   * The closed destinations that the replica may connect to, sorted. Read it with `destinationsOf`. An empty list
+   * is not in the template hash, because the node that receives a new version adds it.
+   */
+  readonly reach?: readonly Destination[];
   /** Requires the host's network. */
   readonly floatingIp?: FloatingIp;
   /** Shares the host's PID namespace. By default, each container has its own. */

@@ -50,6 +50,13 @@ export interface AllowedPorts {
   readonly ports: readonly PortRange[];
 }
 
+/** `kept` is a port that was public under 0.5.0, and whose file has not said `public` or `private` since. */
+export const exposures = ["public", "private", "kept"] as const;
+export type PortExposure = (typeof exposures)[number];
+
+/** The ports that do not follow the default, or whose file states it, by `exposureKey`. */
+export type Exposure = Readonly<Record<string, PortExposure>>;
+
 export interface Reach {
   /**
    * Sorted list of additional callers that may connect, besides the deployment's own namespace. Defaults to
@@ -67,6 +74,8 @@ export interface Reach {
   readonly aliasMaps?: readonly AliasMap[];
   /** The maps in a manifest's `allow`, sorted by caller. */
   readonly allowPorts?: readonly AllowedPorts[];
+  /** The clients of the published ports. Read it with `exposureOf`. */
+  readonly exposure?: Exposure;
 }
 
 /** Limits per spec. */
@@ -76,8 +85,15 @@ export const aliasesMax = 64;
 export const entryPortsMax = 64;
 
 /** Returns only the Reach fields of a larger object. */
-export function reachOf({ allow, private: isPrivate, aliases, aliasMaps, allowPorts }: Reach): Reach {
-  return omitUndefined({ allow, private: isPrivate, aliases, aliasMaps, allowPorts });
+export function reachOf({
+  allow,
+  private: isPrivate,
+  aliases,
+  aliasMaps,
+  allowPorts,
+  exposure,
+}: Reach): Reach {
+  return omitUndefined({ allow, private: isPrivate, aliases, aliasMaps, allowPorts, exposure });
 }
 
 export function aliasNamesOf({ aliases = [], aliasMaps = [] }: Reach): readonly string[] {

@@ -30,6 +30,7 @@ type Universal =
       | "stopTogether"
       | "timeLimitMs"
       | "networkMode"
+      | "reach"
       | "floatingIp"
       | "document"
       | "missing"

@@ -10,7 +10,7 @@ import { choice, expected, listOf } from "../../manifest/schemas/text-schemas.ts
 import { closedObject } from "../../manifest/validation/check.ts";
 import { parseAlias, parseCaller } from "../../manifest/values/alias-and-allow.ts";
 import { parseName } from "../../manifest/values/fields.ts";
-import { aliasesMax, callersMax, entryPortsMax } from "../../model/network/reach.ts";
+import { aliasesMax, callersMax, entryPortsMax, exposures } from "../../model/network/reach.ts";
 import { integerInRange } from "./body-values.ts";
 import { parsed } from "./template-body.ts";
 import { protocols } from "../../model/network/protocol.ts";
@@ -46,6 +46,7 @@ export const reachBodyEntries = {
   allowPorts: v.exactOptional(listOf("a list of maps", allowedPorts, callersMax)),
   aliases: v.exactOptional(listOf('a list such as ["my_db"]', parsed(parseAlias), aliasesMax)),
   aliasMaps: v.exactOptional(listOf("a list of maps", aliasMap, aliasesMax)),
+  exposure: v.exactOptional(v.record(v.string(), choice(exposures))),
 };
 
 export function reachValidationErrors(spec: MixedReach & ReachMaps): readonly string[] {

@@ -51,6 +51,7 @@ export function hashedTextOf(template: ReplicaTemplate): string {
     configSets: undefined,
     document: undefined,
     missing: undefined,
+    reach: template.reach?.length === 0 ? undefined : template.reach,
   });
 }
 

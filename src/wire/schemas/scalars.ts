@@ -11,6 +11,7 @@ import { asCause } from "../../model/causes/cause.ts";
 import { dependencyConditions, dependenciesMax } from "../../model/deployment/start-order.ts";
 import type { OpenEnum } from "../../model/open-enum.ts";
 import { storePrefix } from "../../model/storage/store.ts";
+import { exposures } from "../../model/network/reach.ts";
 import { protocols } from "../../model/network/protocol.ts";
 import { priorities } from "../../model/scheduling/place.ts";
 import { withFit } from "../encoding/fit.ts";
@@ -82,6 +83,7 @@ export const reachEntries = {
   ),
   aliasMaps: v.exactOptional(v.pipe(v.array(aliasMapSchema), v.maxLength(256))),
   allowPorts: v.exactOptional(v.pipe(v.array(allowedPortsSchema), v.maxLength(256))),
+  exposure: v.exactOptional(v.record(nameSchema, v.picklist(exposures))),
 };
 const constraintsSchema = v.pipe(
   v.array(v.pipe(v.string(), v.minLength(1), v.maxLength(512))),

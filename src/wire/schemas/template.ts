@@ -8,6 +8,7 @@ import * as v from "valibot";
 import type { Probe, Probes } from "../../model/container/probe.ts";
 import {
   anyPort,
+  destinations,
   networkModes,
   ofMachine,
   propagations,
@@ -387,6 +388,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
     extraHosts: optional(is.list("hosts", is.extraHost)),
     sysctls: optional(is.sysctls),
     networkMode: optional(is.choice(networkModes)),
+    reach: optional(is.list("destinations", is.choice(destinations))),
     floatingIp: optional(is.object({ address: is.address, routed: optional(is.mark) })),
     resolvers: optional(
       is.object({
