@@ -265,6 +265,8 @@ export interface HeldUpdateView {
   readonly peak?: number;
   /** The resources that one replica counts towards a quota. */
   readonly limits: ReplicaLimits;
+  /** The update is from 0.5.0, and reaches machines and metadata. */
+  readonly keepsReach?: true;
   /** The update's host access. Absent if it has none. */
   readonly machineAccess?: readonly OpenEnum<MachineAccess>[];
   /** The configs and secrets that the held update uses. Absent if there are none. */
@@ -325,6 +327,8 @@ export interface FormerVersionView extends TemplateUse {
    * secrets.
    */
   readonly contents?: string;
+  /** The version is from 0.5.0, and reaches machines and metadata. */
+  readonly keepsReach?: true;
   /** The version's host access. Absent if it has none. */
   readonly machineAccess?: readonly OpenEnum<MachineAccess>[];
   /** A privilege that only operators may add, and that the current version lacks. */

@@ -6,6 +6,8 @@ import type { FleetCensus, Tally } from "./protocol.ts";
 
 /** The node nearest to this key takes the census. The digits spell "census" in ASCII. */
 export const censusKey = "63656e737573".padEnd(32, "0");
+/** Stands for the outdated machines while no census has shown whether there are any. */
+export const unconfirmedMachine = "a machine that the census has not confirmed yet";
 /** The oldest version among no members. */
 const noVersion = 0xffff;
 
@@ -52,6 +54,6 @@ export class CensusState {
   behind(version: number): readonly string[] {
     if (version <= Math.max(oldestProtocol, this.versionInUse)) return [];
     const names = this.last !== undefined && this.last.versions.oldest < version ? this.last.outdated : [];
-    return names.length > 0 ? names : ["a machine that the census has not confirmed yet"];
+    return names.length > 0 ? names : [unconfirmedMachine];
   }
 }

@@ -18,6 +18,7 @@ import type { DeploymentChange } from "./deployment-change.ts";
 import { canonicalJson, documentKeyOf } from "./records.ts";
 import { helmReleasePrefix, type ChangeContext, type NamespaceSnapshot } from "./snapshot.ts";
 import type { ObjectRecord, StoredObject } from "./stored-object.ts";
+import { withoutEmptyReach } from "../../model/network/destinations.ts";
 
 export interface Surroundings {
   /** The workload after the change. */
@@ -124,7 +125,7 @@ export function isChangedByEditor(
   trusted: DeploymentSpec | undefined,
 ): boolean {
   return Object.keys({ ...spec, ...trusted }).some((field) =>
-    [trusted, running ?? trusted].every(
+    [trusted, running ? withoutEmptyReach(running) : trusted].every(
       (other) => !Bun.deepEquals(valueAt(spec, field), valueAt(other, field)),
     ),
   );

@@ -20,6 +20,7 @@ import { reserveVolumes } from "../claims/persistent-volumes.ts";
 import { recordRetention } from "../claims/retention.ts";
 import { objectsOf } from "../claims/stored-claims.ts";
 import { storeTemplateClaims } from "../claims/template-claims.ts";
+import { withoutEmptyReach } from "../../model/network/destinations.ts";
 
 const passesMax = 10;
 const ingressReloadMs = 3_000;
@@ -91,7 +92,8 @@ export async function reconcile(
 function isSameSpec(spec: DeploymentSpec, before: DeploymentSpec | undefined): boolean {
   if (before === undefined) return false;
   const followsNodes = isEverywhere(spec.place) && spec.replicas > 0 && before.replicas > 0;
-  return Bun.deepEquals(followsNodes ? { ...spec, replicas: before.replicas } : spec, before);
+  const wanted = followsNodes ? { ...spec, replicas: before.replicas } : spec;
+  return Bun.deepEquals(withoutEmptyReach(wanted), withoutEmptyReach(before));
 }
 
 export function isConcurrentWrite(error: unknown): boolean {
@@ -128,8 +130,8 @@ export async function steerBeforeWrite(
   if (resumes && firstUpdatedSlot(sealed.update) === 0) await client.steer(sealed, { kind: "resume" });
   if (!isPaused || before === undefined) return;
   const isUpdate = !Bun.deepEquals(
-    { ...sealed.template, document: "" },
-    { ...before.spec.template, document: "" },
+    { ...withoutEmptyReach(sealed).template, document: "" },
+    { ...withoutEmptyReach(before.spec).template, document: "" },
   );
   const object = objectInDeployment(sealed)?.object;
   if (isUpdate || (object !== undefined && specOf(object)["paused"] === true))

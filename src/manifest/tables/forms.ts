@@ -66,7 +66,7 @@ export function textSet<Text extends string>(
   const unlessEmpty = (texts: readonly Text[]) => (texts.length === 0 ? undefined : texts);
   return {
     schema: v.optional(v.pipe(list, v.transform(unlessEmpty)), []),
-    write: (texts) => texts,
+    write: unlessEmpty,
     canonical: (texts) => unlessEmpty(uniqueSorted(texts)),
   };
 }

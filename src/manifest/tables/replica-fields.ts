@@ -280,8 +280,16 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     meaning:
       "Lets the replica connect to every port of the fleet's machines, or to a cloud's metadata service. Requires an operator.",
     example: "[machines]",
-    flags: [],
-    compose: undefined,
+    absent: "only DNS and the public ports of machines",
+    flags: [
+      {
+        usage: "--reach <destination>",
+        help: "allow connections to machines (all their ports) or to a cloud's metadata service",
+        repeats: "items",
+        choices: destinations,
+      },
+    ],
+    compose: { key: "x-muster-reach", as: "texts" },
   },
   sysctls: {
     form: optionalTextMap(sysctlNames),

@@ -14,6 +14,8 @@ export function sharingConflicts(template: ReplicaTemplate): readonly Conflict[]
       ["dns", "servers"],
       "cannot be combined with network: internal, which blocks external DNS servers",
     );
+  if ((networkMode === "none" || networkMode === "internal") && (template.reach ?? []).length > 0)
+    refuse(["reach"], `cannot be combined with network: ${networkMode}, which has no outbound access`);
   if (template.shareProcesses && template.pid === "host")
     refuse(["shareProcesses"], "cannot be combined with the host's PID namespace");
   if (ipc === "host" && sharedMemoryBytes !== undefined)

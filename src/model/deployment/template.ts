@@ -166,6 +166,7 @@ export function sharedOf({
   hostname: _hostname,
   subdomain: _subdomain,
   networkMode: _networkMode,
+  reach: _reach,
   floatingIp: _floatingIp,
   pid: _pid,
   timeLimitMs: _timeLimitMs,

@@ -40,6 +40,8 @@ const accessRules: Readonly<Record<MachineAccess, readonly AccessKind[]>> = {
   "network-volumes": ["paths"],
   api: ["api"],
   snapshots: [],
+  reach: [],
+  "host-gateway": [],
 };
 
 interface Workload {

@@ -9,6 +9,7 @@ import type { Problem } from "../problems/problem.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import type { JobSpec } from "../jobs/job.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
+import { withoutEmptyReach } from "../network/destinations.ts";
 
 /** The oldest protocol version that can share a fleet with this release. */
 export const oldestProtocol = 6;
@@ -48,6 +49,7 @@ export const additions: Addition[] = [
         mounts.some((one) => one.kind === "bind" && one.shared),
       ),
   },
+  { since: 7, template: ({ reach }) => reach !== undefined },
 ];
 
 /**
@@ -97,10 +99,15 @@ export function protocolOfReplica(spec: DeploymentSpec): number {
   return protocolOfSpec({ namespace, name, replicas, template, ...omitUndefined({ guarantee, job, sleep }) });
 }
 
+/** Like `protocolOfSpec`, without the defaults that a node adds. No request is refused because of those. */
+export function protocolOfDeclared(spec: DeploymentSpec): number {
+  return protocolOfSpec(withoutEmptyReach(spec));
+}
+
 /** Returns the protocol version that all nodes must support before this change may be logged. */
 export function protocolOfChange(change: { readonly kind: string; readonly spec?: DeploymentSpec }): number {
   const own = newestOf((addition) => addition.change?.(change));
-  return change.spec === undefined ? own : Math.max(own, protocolOfSpec(change.spec));
+  return change.spec === undefined ? own : Math.max(own, protocolOfDeclared(change.spec));
 }
 
 /** Returns the problem that names the machines whose older release blocks a feature. */

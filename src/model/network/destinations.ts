@@ -3,17 +3,37 @@ import {
   destinations,
   nodeAsHost,
   ofMachine,
+  type DeploymentSpec,
   type Destination,
   type ReplicaTemplate,
 } from "../deployment/spec.ts";
+import { baseHash } from "../deployment/spec-version.ts";
+import type { DeploymentView } from "../views.ts";
 
 /** A version that was stored before the whole fleet was upgraded has no `reach`, and keeps all destinations. */
-export function destinationsOf({
-  reach,
-  networkMode,
-  extraHosts = [],
-}: ReplicaTemplate): readonly Destination[] {
+export function destinationsOf(template: ReplicaTemplate): readonly Destination[] {
+  const { reach, networkMode } = template;
   if (reach === undefined || networkMode === ofMachine) return destinations;
-  const namesNode = extraHosts.some((host) => host.endsWith(`:${nodeAsHost}`));
-  return destinations.filter((one) => reach.includes(one) || (one === "machines" && namesNode));
+  return destinations.filter((one) => reach.includes(one) || (one === "machines" && namesNode(template)));
+}
+
+export function namesNode({ extraHosts = [] }: ReplicaTemplate): boolean {
+  return extraHosts.some((host) => host.endsWith(`:${nodeAsHost}`));
+}
+
+/** Returns the spec as its user wrote it, for a comparison of a stored spec with a declared one. */
+export function withoutEmptyReach(spec: DeploymentSpec): DeploymentSpec {
+  const { reach, ...template } = spec.template;
+  return reach?.length === 0 ? { ...spec, template } : spec;
+}
+
+export function keptReachField({ reach }: ReplicaTemplate): { readonly keepsReach?: true } {
+  return reach === undefined ? { keepsReach: true } : {};
+}
+
+/** Returns the base hashes of the versions that keep all destinations, also when they are declared again. */
+export function keptReachOf({ spec, templateHash, heldUpdate, rollout }: DeploymentView): readonly string[] {
+  return [{ templateHash, ...keptReachField(spec.template) }, heldUpdate, ...(rollout?.former ?? [])].flatMap(
+    (one) => (one?.keepsReach ? baseHash(one.templateHash) : []),
+  );
 }

@@ -4,6 +4,7 @@ import { ofMachine, type ReplicaTemplate } from "../deployment/spec.ts";
 import { runtimeOf } from "../runtimes/runtime-table.ts";
 import { remoteSourcesOf } from "../storage/remote-volume.ts";
 import { csiMountsOf } from "../storage/csi.ts";
+import { namesNode } from "../network/destinations.ts";
 
 export const machineAccesses = [
   "program",
@@ -20,6 +21,8 @@ export const machineAccesses = [
   "api",
   "network-volumes",
   "snapshots",
+  "reach",
+  "host-gateway",
 ] as const;
 export type MachineAccess = (typeof machineAccesses)[number];
 
@@ -27,7 +30,7 @@ export type MachineAccess = (typeof machineAccesses)[number];
 export const processRuntime = "process";
 
 export function machineAccessOf(template: ReplicaTemplate): readonly MachineAccess[] {
-  const { runtime, networkMode, pid, ipc } = template;
+  const { runtime, networkMode, pid, ipc, reach } = template;
   const all = [...template.initContainers, ...template.containers];
   const isRequested: Readonly<Record<MachineAccess, boolean>> = {
     program: runtime === processRuntime,
@@ -55,6 +58,9 @@ export function machineAccessOf(template: ReplicaTemplate): readonly MachineAcce
       mounts.some((one) => one.kind === "volume" && one.snapshot !== undefined),
     ),
     api: template.api !== undefined,
+    reach: reach !== undefined && reach.length > 0,
+    // An editor may have declared this in a version without `reach`, where it grants nothing.
+    "host-gateway": reach !== undefined && namesNode(template),
   };
   return machineAccesses.filter((access) => isRequested[access]);
 }

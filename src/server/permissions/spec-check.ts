@@ -195,7 +195,7 @@ export class SpecCheck {
     const comparable = ({ template, ...rest }: DeploymentSpec): object => ({
       ...rest,
       replicas: undefined,
-      template: { ...template, configs: undefined, document: undefined },
+      template: { ...template, configs: undefined, document: undefined, reach: template.reach ?? [] },
     });
     return sealed.ok && before !== undefined && Bun.deepEquals(comparable(sealed.value), comparable(before));
   }

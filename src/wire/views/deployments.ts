@@ -40,6 +40,10 @@ import type { ViewRules } from "./view-rules.ts";
 import { warningFields } from "../schemas/warnings.ts";
 import { withFit } from "../encoding/fit.ts";
 
+const keepsReach = v.exactOptional(
+  described(v.literal(true), "The version is from 0.5.0, and reaches machines and metadata services."),
+);
+
 const optional = v.exactOptional;
 const text = v.string();
 const texts = v.array(text);
@@ -198,6 +202,7 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
         templateHash: text,
         images: text,
         contents: optional(text),
+        keepsReach,
         machineAccess: optional(
           described(v.array(is.word(machineAccesses)), "The kinds of host access that this version has."),
         ),
@@ -360,6 +365,7 @@ export function deploymentFieldsOf(is: ViewRules) {
             ),
           ),
           limits: is.object(limitFieldsOf(is.count)),
+          keepsReach,
           machineAccess: optional(
             described(v.array(is.word(machineAccesses)), "The kinds of host access that the update has."),
           ),

@@ -16,6 +16,7 @@ import type { References } from "./references.ts";
 import { resourcesOf } from "./resources.ts";
 import { securityOf } from "./security.ts";
 import type { Volumes } from "./volumes.ts";
+import { nodeAsHost } from "../../../model/deployment/spec.ts";
 
 const hostnameLengthMax = 63;
 
@@ -81,6 +82,7 @@ export function podFields(
     runtime: runtimeOf(pod.get("runtimeClassName")),
     sharedMemory: volumes.sharedMemory,
     network: host(pod.get("hostNetwork")),
+    reach: reachOf(workload),
     pid: host(pod.get("hostPID")),
     shareProcesses: pod.get("shareProcessNamespace"),
     stopTogether: containers.length > 1,
@@ -97,6 +99,16 @@ export function podFields(
     ),
     ...nameFields(workload),
   };
+}
+
+/** Reads the pod's annotation `muster/reach`, such as `machines,metadata`. */
+function reachOf({ kind, root, spec }: Workload): Draft {
+  const annotationOf = (object: Field<Pick<Pod, "metadata">>) =>
+    object.get("metadata").get("annotations").get("muster/reach");
+  const own = annotationOf(root.as<Pod>());
+  if (kind !== "Pod" && own.isSet) return own.error("belongs in the annotations of the pod template");
+  const annotation = kind === "Pod" ? own : annotationOf(spec.get("template"));
+  return annotation.map((text) => text.match(/[^\s,]+/g) ?? []);
 }
 
 /** Returns the name of the init container or main container that follows a sidecar. */
@@ -172,6 +184,9 @@ function nameFields({ kind, name, root, pod, spec }: Workload): DraftMap {
     servers.note(
       "are not used, because the fleet's name server answers first: to use them, set dnsPolicy: None",
     );
+  for (const alias of pod.get("hostAliases").items())
+    if (alias.get("ip").value === nodeAsHost)
+      alias.get("ip").error("is not an IP address; use status.hostIP");
   const usesHost = pod.get("hostNetwork").value === true;
   const isStateful = kind === "StatefulSet";
   if (isStateful && `${name}-${spec.get("replicas").value}`.length > hostnameLengthMax)

@@ -26,6 +26,7 @@ const serviceNames = [
   "copies",
   "failover",
   "job",
+  "reach",
   "scale",
   "schedule",
   "storage",

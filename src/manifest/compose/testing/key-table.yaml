@@ -98,6 +98,7 @@ web:
   x-muster-sync-every: [spec, 7s, *copies]
   x-muster-verify-every: [spec, 3d, *copies]
   x-muster-write-through: [spec, true, *copies]
+  x-muster-reach: [spec, [machines]]
   x-muster-job: [spec, { tries: 2 }]
   x-muster-schedule: [spec, "30 2 * * *"]
   x-muster-scale: [spec, { min: 0, max: 1 }, { web.ports: [80] }]

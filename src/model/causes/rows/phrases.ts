@@ -30,5 +30,7 @@ export const phrases = {
     ],
     api: ["replica with api", "a replica with API access"],
     snapshots: ["container that mounts a snapshot", "a container that mounts a snapshot"],
+    reach: ["replica with the field reach", "a replica with the field reach"],
+    "host-gateway": ["replica with host-gateway", "a replica with host-gateway in its extra hosts"],
   },
 } as const;

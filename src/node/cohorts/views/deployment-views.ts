@@ -60,6 +60,7 @@ import { hasNewerData, hasOtherData } from "../../../core/cohort/versions/newer-
 import type { FormerVersion } from "../../../core/cohort/versions/versions.ts";
 import { isOutdated } from "../../../core/cohort/versions/kept-versions.ts";
 import { isTiedToData, unmountedPaths } from "../../../model/storage/replica-data.ts";
+import { keptReachField } from "../../../model/network/destinations.ts";
 
 /** This node's view of the fleet's membership, used to look up the names and statuses of nodes. */
 export interface FleetView {
@@ -404,11 +405,12 @@ function dataSince(
 
 function usesOf(
   template: ReplicaTemplate,
-): Pick<FormerVersionView, "allImages" | "machineAccess" | "configNames"> {
+): Pick<FormerVersionView, "allImages" | "machineAccess" | "configNames" | "keepsReach"> {
   const [machineAccess, configNames] = [machineAccessOf(template), configNamesOf(template)];
   const allImages = imagesOf(template);
   return {
     ...(allImages.length > 1 ? { allImages } : {}),
+    ...keptReachField(template),
     ...(machineAccess.length === 0 ? {} : { machineAccess }),
     ...(configNames.length === 0 ? {} : { configNames }),
   };

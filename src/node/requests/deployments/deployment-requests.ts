@@ -72,6 +72,7 @@ import {
 } from "../../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { prepareSpec } from "./prepare-spec.ts";
+import { withStoredReach } from "./stored-reach.ts";
 import { withSource } from "./one-offs.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
@@ -276,15 +277,19 @@ export class DeploymentRequests implements DeploymentsApi {
     const needsCurrent = omitsContent(spec) || (this.#ports.seal.isRotated && hasSecrets(spec.template));
     const found = needsCurrent || confinement.isConfined === true ? await this.inspect(spec) : undefined;
     if (found?.ok === false && found.error.code === "no-steward") return found;
-    const held = found?.ok === true ? found.value.spec : undefined;
+    const view = found?.ok === true ? found.value : undefined;
+    const held = view?.spec;
     const denial =
       declarationProblem(confinement, spec, held) ??
       (confinement.isConfined && found?.ok === true ? editorChangeProblem(found.value) : undefined) ??
       (await this.#admission.plan(spec, confinement));
     if (denial !== undefined) return refused(denial);
     const copied = await this.#ports.withInitialConfigs(this, spec);
-    const seal = reusingCiphertexts(this.#ports.seal, spec, found?.ok === true ? found.value : undefined);
-    return copied.ok ? sealedSpec(spec, held, seal, confinement) : copied;
+    const seal = reusingCiphertexts(this.#ports.seal, spec, view);
+    const sealed = copied.ok ? sealedSpec(spec, held, seal, confinement) : copied;
+    if (!sealed.ok || confinement.isConfined !== true) return sealed;
+    const lateDenial = specProblem(withStoredReach(this.#ports.discovery, sealed.value, view));
+    return lateDenial === undefined ? sealed : refused(lateDenial);
   }
 
   async dryRun(declared: DeploymentSpec, caller: Confinement = {}): ReturnType<DeploymentsApi["dryRun"]> {

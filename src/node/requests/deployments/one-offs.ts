@@ -18,10 +18,13 @@ import type { DeploymentView } from "../../../model/views.ts";
 import { csiVolumesOf } from "../../../model/storage/csi.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
+import { withReach } from "./stored-reach.ts";
 
 export interface OneOffPorts {
   readonly dataPlaces: Pick<DataLocations, "of">;
   readonly seal: FileSeal;
+  readonly discovery: Discovery;
 }
 
 /**
@@ -29,7 +32,7 @@ export interface OneOffPorts {
  * one-off is unchanged.
  */
 export async function withSource(
-  { dataPlaces, seal }: OneOffPorts,
+  { dataPlaces, seal, discovery }: OneOffPorts,
   deployments: Pick<DeploymentsApi, "inspect">,
   spec: DeploymentSpec,
   confinement: Confinement,
@@ -51,8 +54,10 @@ export async function withSource(
   if (barred !== undefined) return refused(barred);
   const taken = takenVolumeProblem(source.value, replica, spec);
   if (taken !== undefined) return refused(taken);
+  const { reach, networkMode } = source.value.spec.template;
+  const run = withReach(discovery, spec, (reach ?? networkMode) === undefined, source.value.spec);
   if (keepsOwnData(template) && isReplicated(source.value)) {
-    const guest = asGuestOf(source.value, replica, spec);
+    const guest = asGuestOf(source.value, replica, run);
     return guest.ok ? sealedSpec(guest.value, source.value.spec, seal, confinement) : guest;
   }
   // The source replica must already have its volumes. If the one-off run created the volumes, the source
@@ -66,7 +71,7 @@ export async function withSource(
       message: `replica ${replica} of ${namespace}/${from} has no volumes on any machine yet, so they cannot be mounted`,
       next: "start that replica once, or make the volume shared",
     });
-  return sealedSpec(spec, source.value.spec, seal, confinement);
+  return sealedSpec(run, source.value.spec, seal, confinement);
 }
 
 /** Refuses a run that would wait for a CSI volume for as long as the source's replica runs. */

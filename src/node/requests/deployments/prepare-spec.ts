@@ -14,6 +14,8 @@ import { firstPins, nextPins, withLoadedPins, type CurrentDeployment, type TagsP
 import { orderOf } from "../../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { WithDeadline } from "../../cohorts/routing/write-deadline.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
+import { withStoredReach } from "./stored-reach.ts";
 
 type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kind" | "createOnly">;
 
@@ -24,7 +26,7 @@ type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kin
  * which cannot change the deployment and therefore must not convert its volumes.
  */
 export async function prepareSpec(
-  ports: SharedDataPorts & TagsPorts & { readonly seal: FileSeal },
+  ports: SharedDataPorts & TagsPorts & { readonly seal: FileSeal; readonly discovery: Discovery },
   declared: DeploymentSpec,
   current: CurrentDeployment | "absent" | "unread",
   options: WithDeadline<DeclareOptions>,
@@ -39,8 +41,11 @@ export async function prepareSpec(
   const seal = reusingCiphertexts(ports.seal, declared, held);
   const sealed = sealedSpec(declared, omitsContent(declared) ? held?.spec : undefined, seal, options);
   if (!sealed.ok) return sealed;
-  const spec = sealed.value;
+  const spec = withStoredReach(ports.discovery, sealed.value, held);
   if (current !== "unread") {
+    // `host-gateway` requires an operator only in a template with `reach`.
+    const lateDenial = declarationProblem(options, spec, held?.spec);
+    if (lateDenial !== undefined) return refused(lateDenial);
     const deployment = deploymentIdOf(spec.namespace, spec.name);
     const problem = await shareData(ports, {
       deployment,
