@@ -7,8 +7,6 @@ import {
   type Destination,
   type ReplicaTemplate,
 } from "../deployment/spec.ts";
-import { baseHash } from "../deployment/spec-version.ts";
-import type { DeploymentView } from "../views.ts";
 
 /** A version that was stored before the whole fleet was upgraded has no `reach`, and keeps all destinations. */
 export function destinationsOf(template: ReplicaTemplate): readonly Destination[] {
@@ -25,15 +23,4 @@ export function namesNode({ extraHosts = [] }: ReplicaTemplate): boolean {
 export function withoutEmptyReach(spec: DeploymentSpec): DeploymentSpec {
   const { reach, ...template } = spec.template;
   return reach?.length === 0 ? { ...spec, template } : spec;
-}
-
-export function keptReachField({ reach }: ReplicaTemplate): { readonly keepsReach?: true } {
-  return reach === undefined ? { keepsReach: true } : {};
-}
-
-/** Returns the base hashes of the versions that keep all destinations, also when they are declared again. */
-export function keptReachOf({ spec, templateHash, heldUpdate, rollout }: DeploymentView): readonly string[] {
-  return [{ templateHash, ...keptReachField(spec.template) }, heldUpdate, ...(rollout?.former ?? [])].flatMap(
-    (one) => (one?.keepsReach ? baseHash(one.templateHash) : []),
-  );
 }

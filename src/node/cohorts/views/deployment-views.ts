@@ -60,7 +60,7 @@ import { hasNewerData, hasOtherData } from "../../../core/cohort/versions/newer-
 import type { FormerVersion } from "../../../core/cohort/versions/versions.ts";
 import { isOutdated } from "../../../core/cohort/versions/kept-versions.ts";
 import { isTiedToData, unmountedPaths } from "../../../model/storage/replica-data.ts";
-import { keptReachField } from "../../../model/network/destinations.ts";
+import { keptReachField } from "../../../model/network/kept-reach.ts";
 
 /** This node's view of the fleet's membership, used to look up the names and statuses of nodes. */
 export interface FleetView {
