@@ -49,6 +49,7 @@ import { listingsOf } from "./listings.ts";
 import type { DrainOptions } from "../api/fleet.ts";
 import { editorHeader } from "../model/permissions/caller.ts";
 import { isPattern } from "../model/permissions/namespace-pattern.ts";
+import { asSupported } from "./earlier-release.ts";
 
 type Abortable = { readonly signal: AbortSignal };
 
@@ -188,25 +189,28 @@ export class MusterClient {
     return (await this.#json("GET /v1/deployments", { query })).map(withoutPlaceholders);
   }
 
-  declare(spec: DeploymentSpec, options: DeclareOptions) {
-    const headers = declareHeaders(options);
-    return this.#json("PUT /v1/deployments/:namespace/:name", { key: spec, body: spec }, { headers });
+  async declare(spec: DeploymentSpec, options: DeclareOptions) {
+    const [headers, body] = [declareHeaders(options), await asSupported(this, spec)];
+    return this.#json("PUT /v1/deployments/:namespace/:name", { key: spec, body }, { headers });
   }
 
   /**
    * Returns the spec as it would be stored, without changing anything. Secret files are encrypted ("sealed"),
    * and a file that the spec lists without content gets the content that is currently stored.
    */
-  sealed(spec: DeploymentSpec) {
+  async sealed(spec: DeploymentSpec) {
     return this.#json(
       "POST /v1/deployments/:namespace/:name/sealed",
-      { key: spec, body: spec },
+      { key: spec, body: await asSupported(this, spec) },
       { headers: protocolHeaders },
     );
   }
 
-  dryRun(spec: DeploymentSpec) {
-    return this.#json("POST /v1/deployments/:namespace/:name/dry-run", { key: spec, body: spec });
+  async dryRun(spec: DeploymentSpec) {
+    return this.#json("POST /v1/deployments/:namespace/:name/dry-run", {
+      key: spec,
+      body: await asSupported(this, spec),
+    });
   }
 
   dryRunRollback(key: DeploymentKey, to: number) {

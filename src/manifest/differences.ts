@@ -14,6 +14,7 @@ import { isHeld } from "../model/storage/guest-volume.ts";
 import { writtenVolume } from "./volume-document.ts";
 import { formatPlace } from "../model/scheduling/constraints.ts";
 import { writtenEntry } from "./schemas/config-set-schema.ts";
+import { exposureChanges } from "../model/network/exposure.ts";
 
 export interface Difference {
   readonly path: string;
@@ -42,7 +43,12 @@ export function differences(before: DeploymentSpec, after: DeploymentSpec): read
   const isShort = hasOnlyMain(before) && hasOnlyMain(after);
   const old = fieldsOf(before, isShort);
   const recent = fieldsOf(after, isShort);
-  return [...new Set([...old.keys(), ...recent.keys()])].flatMap((path): readonly Difference[] => {
+  const ports = exposureChanges(before, after).map(({ key, from, to }) => ({
+    path: `port ${key}`,
+    before: from === "kept" ? "public since an earlier release" : from,
+    after: to,
+  }));
+  const fields = [...new Set([...old.keys(), ...recent.keys()])].flatMap((path): readonly Difference[] => {
     const from = old.get(path);
     const to = recent.get(path);
     if (from?.text === to?.text) return [];
@@ -58,6 +64,7 @@ export function differences(before: DeploymentSpec, after: DeploymentSpec): read
       },
     ];
   });
+  return [...fields, ...ports];
 }
 
 /** Returns whether the spec can be written in the single-container form. */
@@ -77,7 +84,7 @@ function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, F
     configSets: _configSets,
     hosts,
     ...replica
-  } = writtenSpec(spec);
+  } = writtenSpec({ ...spec, exposure: {} });
   if (hosts !== undefined && isList(hosts)) addHosts(fields, hosts);
   // Add an entry for `job` itself. A job with only default values has no fields, and would otherwise not
   // appear in the diff.

@@ -59,7 +59,7 @@ export const ingress: Addon = {
           preStop: { exec: ["sleep", "2"] },
           // SIGTERM would abort all open requests.
           stopSignal: "SIGUSR1",
-          ports: portsOf(listening).map((port) => `${port}:${port}`),
+          ports: portsOf(listening).map((port) => `0.0.0.0:${port}:${port}`),
           probes: { readiness: { tcp: listening.http, period: "1s" } },
         },
       ],

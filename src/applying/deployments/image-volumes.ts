@@ -24,9 +24,10 @@ import type { Resolved } from "../declared.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import type { MovedTags } from "./moved-tags.ts";
 import { copiesConflict } from "../../model/storage/copies-conflicts.ts";
-import { behindProblem, isBehind } from "../../model/fleet/protocol.ts";
+import { behindProblem } from "../../model/fleet/protocol.ts";
 import { withoutOrder } from "../../model/deployment/stop-first.ts";
 import { imageReader, type ImageReader } from "./image-reader.ts";
+import { machinesBehind } from "../../client/earlier-release.ts";
 
 export interface ImageVolumeOptions {
   /** The Compose services, as `NAMESPACE/NAME`. */
@@ -108,11 +109,9 @@ export function imageVolumeResolver(
 
 /** Until all machines have protocol 7, a new version may start without the files of a `VOLUME` that had no mount. */
 async function refuseDuringUpgrade(client: MusterClient, spec: DeploymentSpec): Promise<void> {
-  const behind = (await client.nodes()).filter(
-    ({ status, protocol = 0 }) => status !== "left" && isBehind(protocol, 7),
-  );
+  const behind = await machinesBehind(client);
   if (behind.length === 0) return;
-  const problem = behindProblem(behind.map(({ name }) => name));
+  const problem = behindProblem(behind);
   const message = `${deploymentName(spec)} needs a volume for the files in its image's VOLUME, and ${problem.message}`;
   throw new ProblemError({ ...problem, message });
 }

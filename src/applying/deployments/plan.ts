@@ -29,6 +29,8 @@ import { downtimeWarning } from "./notes/downtime.ts";
 import { editedFileNotes } from "./notes/edited-files.ts";
 import type { DeploymentChange } from "../changes.ts";
 import { volumeSummary } from "../volumes/summary.ts";
+import { asSupported } from "../../client/earlier-release.ts";
+import { withExposure } from "../../model/network/exposure.ts";
 
 export async function planDeployments(
   client: MusterClient,
@@ -126,7 +128,7 @@ function numbered(
 }
 
 export async function asDeclared(client: MusterClient, spec: DeploymentSpec): Promise<DeploymentSpec> {
-  return hasSecrets(spec.template) ? client.sealed(spec) : spec;
+  return hasSecrets(spec.template) ? client.sealed(spec) : asSupported(client, spec);
 }
 
 /**
@@ -212,7 +214,7 @@ export function changeOf(
   view: DeploymentView | undefined,
   tags: MovedTags,
 ): Omit<DeploymentChange, "notes"> {
-  const spec = withCurrentReplicaCount(view?.spec, declared);
+  const spec = withExposure(withCurrentReplicaCount(view?.spec, declared), view?.spec);
   const about = {
     kind: "deployment",
     namespace: spec.namespace,

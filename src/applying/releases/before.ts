@@ -10,6 +10,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { Before, ChangedObject } from "./stored.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { withExposure } from "../../model/network/exposure.ts";
 
 const objectBytesMax = 128 * 1024;
 /** The fields outside the template. The type requires every field, so that an undo restores a new one too. */
@@ -96,8 +97,12 @@ export function volumeStorageOf({ template }: DeploymentSpec): Before["volumes"]
 
 /** Returns the values in `before` of the fields outside the template that `spec` changes. */
 export function changedSettings(before: DeploymentSpec, spec: DeploymentSpec | undefined): Settings {
-  const old: Settings = { ...before };
-  const next: Settings = { ...(spec && withCurrentReplicaCount(before, spec)) };
+  const exposureIn = (one: DeploymentSpec | undefined): Settings => {
+    const { exposure = {} } = one === undefined ? {} : withExposure(one, before);
+    return { exposure: Object.keys(exposure).length === 0 ? undefined : exposure };
+  };
+  const old: Settings = { ...before, ...exposureIn(before) };
+  const next: Settings = { ...(spec && withCurrentReplicaCount(before, spec)), ...exposureIn(spec) };
   if ([before, spec].every((one) => isEverywhere(one?.place) && one?.replicas !== 0))
     next["replicas"] = before.replicas;
   const changed = settingNames.filter((name) => !Bun.deepEquals(old[name], next[name]));

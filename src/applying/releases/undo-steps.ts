@@ -12,6 +12,7 @@ import type { Before, ChangedDeployment, ChangedObject } from "./stored.ts";
 import { claimedPlaces } from "../../model/network/port-claims.ts";
 import { counted } from "../../format/counting.ts";
 import { hostItemsOf } from "../../model/ingress/claims.ts";
+import { withStricterExposure } from "../../model/network/exposure.ts";
 
 /** A decision without `text` needs no write. */
 export interface Decision {
@@ -38,7 +39,10 @@ export function restoredSpec(spec: DeploymentSpec, { restored, isStop }: Decisio
     isStop === true ? { ...one, ports: one.ports.filter(({ published }) => published === undefined) } : one,
   );
   const template = { ...rest, containers, ...omitUndefined({ document, ownConfigs, configSets }) };
-  return withSettings({ ...spec, template }, restored?.settings ?? {});
+  const wanted = withSettings({ ...spec, template }, restored?.settings ?? {});
+  if (!Object.hasOwn(restored?.settings ?? {}, "exposure")) return wanted;
+  // An undo opens no port that is private now, and leaves a `public` statement on a port that was `kept`.
+  return withStricterExposure(wanted, spec, { ...wanted, exposure: wanted.exposure ?? {} });
 }
 
 export function blocked(kept: string): Decision {
@@ -120,6 +124,7 @@ const settingLabels: Readonly<Record<string, string>> = {
   allow: "network policy",
   allowPorts: "network policy",
   private: "network policy",
+  exposure: "public and private ports",
   place: "placement",
   scale: "autoscaling",
 };

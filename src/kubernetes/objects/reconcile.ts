@@ -21,6 +21,7 @@ import { recordRetention } from "../claims/retention.ts";
 import { objectsOf } from "../claims/stored-claims.ts";
 import { storeTemplateClaims } from "../claims/template-claims.ts";
 import { withoutEmptyReach } from "../../model/network/destinations.ts";
+import { exposureChanges, withExposure } from "../../model/network/exposure.ts";
 
 const passesMax = 10;
 const ingressReloadMs = 3_000;
@@ -92,8 +93,9 @@ export async function reconcile(
 function isSameSpec(spec: DeploymentSpec, before: DeploymentSpec | undefined): boolean {
   if (before === undefined) return false;
   const followsNodes = isEverywhere(spec.place) && spec.replicas > 0 && before.replicas > 0;
-  const wanted = followsNodes ? { ...spec, replicas: before.replicas } : spec;
-  return Bun.deepEquals(withoutEmptyReach(wanted), withoutEmptyReach(before));
+  const wanted = withExposure(followsNodes ? { ...spec, replicas: before.replicas } : spec, before);
+  const compared = (one: DeploymentSpec): DeploymentSpec => ({ ...withoutEmptyReach(one), exposure: {} });
+  return Bun.deepEquals(compared(wanted), compared(before)) && exposureChanges(before, wanted).length === 0;
 }
 
 export function isConcurrentWrite(error: unknown): boolean {

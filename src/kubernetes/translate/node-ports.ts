@@ -136,3 +136,8 @@ function withPorts(
     spec: { ...object.spec, ports },
   };
 }
+
+/** Returns the annotation by which a Service, or a workload with a `hostPort`, makes its ports public or private. */
+export function statedPublic(object: Field): Field<string> {
+  return object.as<ServiceObject>().get("metadata").get("annotations").get("muster/public");
+}

@@ -38,6 +38,7 @@ import { guestConflict } from "../../model/storage/guest.ts";
 import { csiConflict } from "../../model/storage/csi-conflicts.ts";
 import type { Conflict } from "../validation/conflict.ts";
 import { snapshotMountConflict } from "../../model/storage/snapshot-mount.ts";
+import { withoutStatements } from "./exposure-schema.ts";
 
 /** The top-level fields of every manifest. */
 export const topEntries = entriesOf([...deploymentRows, ...replicaRows]);
@@ -309,5 +310,12 @@ export const deploymentSchema = (namespace: string, wording?: CopiesWording) =>
       const path = issuePath(dataset.value, ["update", "order"]);
       addIssue({ message: conflict, ...omitUndefined({ path }) });
     }),
-    v.transform((spec) => canonicalSpec({ namespace, ...withRestartOfJob(spec) })),
+    v.rawTransform(({ dataset, addIssue }) => {
+      const { spec, differing } = withoutStatements(
+        canonicalSpec({ namespace, ...withRestartOfJob(dataset.value) }),
+      );
+      for (const key of differing)
+        addIssue({ message: `the port ${key} is both public and private: choose one` });
+      return spec;
+    }),
   );

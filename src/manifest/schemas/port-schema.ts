@@ -11,10 +11,12 @@ import {
   parsePortNumber,
   parsePublishedPort,
   writtenPort,
+  type StatedPort,
 } from "../values/fields.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { choice, field, listOf, parsedText, shortOrLong, type Written } from "./text-schemas.ts";
 import { protocols } from "../../model/network/protocol.ts";
+import { publicEntry } from "./exposure-schema.ts";
 
 const portNumber = parsedText("a port number", parsePortNumber);
 
@@ -31,11 +33,12 @@ const portSchema = shortOrLong(
         field(parsedText("a port number or auto", parsePublishedPort), {
           type: "port number, or auto",
           meaning:
-            "Port to open on every node for external clients, or only on nodes with a replica in a fleet with partial views. With `auto`, the replica's node picks a free port, which `muster inspect` shows.",
+            "Port to open on every node, or only on nodes with a replica in a fleet with partial views. With `auto`, the replica's node picks a free port, which `muster inspect` shows.",
           example: "8080",
           absent: "not published",
         }),
       ),
+      public: publicEntry,
       local: v.optional(
         field(parsedText("true or false", parseFlag), {
           type: "true or false",
@@ -72,9 +75,9 @@ const portSchema = shortOrLong(
         "tcp",
       ),
     }),
-    v.transform(({ container, published, local, address, direct, protocol }): PortSpec => ({
+    v.transform(({ container, published, local, address, direct, protocol, ...stated }): StatedPort => ({
       container,
-      ...omitUndefined({ published }),
+      ...omitUndefined({ published, public: stated.public }),
       ...(local ? { local } : {}),
       ...omitUndefined({ address }),
       ...(direct ? { direct } : {}),
@@ -92,7 +95,7 @@ export const portsForm: Form<readonly PortSpec[]> = {
 export const portFlags: readonly Flag[] = [
   {
     usage: "-p, --publish <port>",
-    help: "[[ADDRESS:]PUBLISHED:]CONTAINER[/PROTOCOL], such as 8080:80, auto:80 for any free port, 127.0.0.1:8080:80 for loopback only, or 192.0.2.7:8080:80",
+    help: "[[ADDRESS:]PUBLISHED:]CONTAINER[/PROTOCOL], such as 8080:80 for private clients, 0.0.0.0:8080:80 for everyone, 127.0.0.1:8080:80 for loopback only, or auto:80 for any free port; 80 and 443 are public unless ADDRESS is private",
     repeats: "items",
     check: parsePort,
     others: { "-P": "-p auto:PORT for each port", "--publish-all": "-p auto:PORT for each port" },
@@ -109,14 +112,14 @@ function byPort(a: PortSpec, b: PortSpec): number {
 }
 
 /** Returns the short form of the port if possible, otherwise the long form. */
-function shortestPort(port: PortSpec): Written {
+function shortestPort(port: StatedPort): Written {
   const { container, published, local, address, direct, protocol } = port;
   if (direct === undefined) return writtenPort(port);
   return {
     container: `${container}`,
     published: `${published}`,
     ...(local === undefined ? {} : { local: "true" }),
-    ...omitUndefined({ address }),
+    ...omitUndefined({ address, public: port.public?.toString() }),
     ...(protocol === "tcp" ? {} : { protocol }),
     direct: "true",
   };

@@ -11,7 +11,6 @@ import {
   formatPortRange,
   mergeRanges,
   type AliasMap,
-  type AliasPort,
   type AllowedPorts,
   type Reach,
 } from "../../model/network/reach.ts";
@@ -24,6 +23,7 @@ import { parseAlias, parseAliasPort, parseCaller, parsePortRange } from "../valu
 import { parseName, parsePortNumber } from "../values/fields.ts";
 import { choice, field, listOf, parsedText, shortOrLong, type Written } from "./text-schemas.ts";
 import { protocols } from "../../model/network/protocol.ts";
+import { publicEntry, type StatedAliasPort } from "./exposure-schema.ts";
 
 /** The two lists as a manifest has them. */
 export interface MixedReach {
@@ -73,9 +73,14 @@ const aliasPortSchema = shortOrLong(
           example: "[30080]",
         }),
       ),
+      public: publicEntry,
     }),
-    v.transform(({ name, port, target = port, protocol, published }): AliasPort => ({
-      ...omitUndefined({ name, published }),
+    v.check(
+      (one) => one.public === undefined || one.published !== undefined,
+      "has public but is not published: set published",
+    ),
+    v.transform(({ name, port, target = port, protocol, published, ...stated }): StatedAliasPort => ({
+      ...omitUndefined({ name, published, public: stated.public }),
       port,
       target,
       protocol,
@@ -166,11 +171,15 @@ export const allowForm: Form<MixedReach["allow"]> = {
 };
 
 function writtenAlias({ name, ports, each, unready, local }: AliasMap): Written {
-  const writtenPort = (one: AliasPort): Written =>
+  const writtenPort = (one: StatedAliasPort): Written =>
     (one.name ?? one.published) === undefined
       ? formatAliasPort(one)
       : {
-          ...omitUndefined({ name: one.name, published: one.published?.map(String) }),
+          ...omitUndefined({
+            name: one.name,
+            published: one.published?.map(String),
+            public: one.public?.toString(),
+          }),
           port: `${one.port}`,
           ...(one.target === one.port ? {} : { target: `${one.target}` }),
           ...(one.protocol === "tcp" ? {} : { protocol: one.protocol }),

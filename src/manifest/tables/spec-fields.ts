@@ -11,6 +11,7 @@ import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { hasSingleWriterVolume } from "../../model/storage/csi.ts";
 import { canonicalReach, mixedReach, type ReachMaps } from "../schemas/reach-schema.ts";
+import { withStatements } from "../schemas/exposure-schema.ts";
 
 export const deploymentRows = rowsOf(deploymentFields);
 export const replicaRows = rowsOf(replicaFields);
@@ -56,7 +57,8 @@ export function canonicalSpec(
  * Converts a spec back to a manifest with every field in long form. `parseManifests` returns the same spec
  * for it.
  */
-export function writtenSpec(spec: DeploymentSpec): WrittenFields {
+export function writtenSpec(stored: DeploymentSpec): WrittenFields {
+  const spec = withStatements(stored);
   const { template } = spec;
   return {
     ...writtenFields(

@@ -38,6 +38,7 @@ import { floatingIpConflicts } from "../schemas/floating-ip-schema.ts";
 import type { Conflict } from "./conflict.ts";
 import { configSetConflicts } from "../schemas/config-set-schema.ts";
 import { isCdiName } from "../../model/container/cdi.ts";
+import type { StatedPort } from "../values/fields.ts";
 
 type Path = Conflict["path"];
 
@@ -221,7 +222,18 @@ function portConflicts(
   return conflicts;
 }
 
-function placeConflicts({ published, local, address, direct }: PortSpec): readonly string[] {
+function placeConflicts({
+  published,
+  local,
+  address,
+  direct,
+  public: isPublic,
+}: StatedPort): readonly string[] {
+  if (isPublic !== undefined && published === undefined)
+    return ["has public but is not published: set published"];
+  if (isPublic === true && local === true) return ["is both public and local: remove one"];
+  if (isPublic === false && address !== undefined)
+    return ["has an address, which admits every client, so it cannot be private: remove one"];
   if (direct === true && published === undefined) return ["is direct but not published: set published"];
   if (direct === true && published === anyPort)
     return ["is published as auto, which is always direct: leave direct out"];

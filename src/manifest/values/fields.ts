@@ -121,11 +121,16 @@ export function parseAddress(written: string): Outcome<string, string> {
     : ok(canonical);
 }
 
+/** A port as a manifest has it. A spec keeps `public` in `exposure`, outside the template. */
+export interface StatedPort extends PortSpec {
+  readonly public?: boolean;
+}
+
 /**
  * Parses `[[ADDRESS:]PUBLISHED:]CONTAINER[/PROTOCOL]`, as in `8080:80/tcp`, `auto:80` or
- * `192.0.2.7:5432:5432`.
+ * `192.0.2.7:5432:5432`. The address may be `private`.
  */
-export function parsePort(written: string): Outcome<PortSpec, string> {
+export function parsePort(written: string): Outcome<StatedPort, string> {
   const [, host, text = written] = /^(\[[^\]]*\]|[^:[\]]+):([^:]*:[^:]*)$/.exec(written) ?? [];
   const match = /^(?:(\d+|auto):)?(\d+)(?:\/([a-zA-Z]+))?$/.exec(text);
   if (match === null)
@@ -140,7 +145,8 @@ export function parsePort(written: string): Outcome<PortSpec, string> {
   const published = parsePublishedPort(match[1]);
   if (!published.ok) return refused("has a published port that is not between 1 and 65535");
   const port = { container: container.value, published: published.value, protocol } as const;
-  if (host === undefined || everyAddress.includes(host)) return ok(port);
+  if (host === undefined) return ok(port);
+  if (host === "private" || everyAddress.includes(host)) return ok({ ...port, public: host !== "private" });
   if (ownAddress.includes(host)) return ok({ ...port, local: true });
   const address = parseAddress(host);
   return address.ok
@@ -149,8 +155,10 @@ export function parsePort(written: string): Outcome<PortSpec, string> {
 }
 
 /** Formats a port in the syntax that `parsePort` accepts. */
-export function writtenPort({ container, published, local, address, protocol }: PortSpec): string {
+export function writtenPort(port: StatedPort): string {
+  const { container, published, local, address, protocol } = port;
+  const stated = port.public === undefined ? undefined : port.public ? "0.0.0.0" : "private";
   const outside = published === anyPort ? "auto" : published;
-  const host = local === true ? "127.0.0.1" : address === undefined ? undefined : formatHostAddress(address);
+  const host = local === true ? "127.0.0.1" : address === undefined ? stated : formatHostAddress(address);
   return `${host === undefined ? "" : `${host}:`}${outside === undefined ? "" : `${outside}:`}${container}/${protocol}`;
 }

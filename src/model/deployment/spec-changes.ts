@@ -12,6 +12,7 @@ import { changesOwnConfigs } from "../storage/own-config.ts";
 import { formatSyncEvery } from "../storage/sync-interval.ts";
 import { formatVerifyEvery } from "../storage/verification.ts";
 import { formatBudget } from "./disruption.ts";
+import { exposureChanges } from "../network/exposure.ts";
 
 type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | "template" | keyof Reach>;
 
@@ -52,7 +53,12 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
     missing:
       spec.template.missing !== before.template.missing && `missing ${spec.template.missing ?? "nothing"}`,
   };
-  return [...reachChanges(before, spec), ...Object.values(changes).filter((text) => text !== false)];
+  const ports = exposureChanges(before, spec).map(({ key, to }) => `port ${key} ${to}`);
+  return [
+    ...reachChanges(before, spec),
+    ...ports,
+    ...Object.values(changes).filter((text) => text !== false),
+  ];
 }
 
 function holderKey({ holder }: DeploymentSpec): string | undefined {

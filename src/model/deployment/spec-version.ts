@@ -64,7 +64,7 @@ export function unconvertedHash(templateHash: string): string {
 export interface SpecVersion extends Omit<Reach, "aliasMaps" | "allowPorts" | "exposure"> {
   readonly templateHash: string;
   readonly replicas: number;
-  /** Stands for `aliasMaps` and `allowPorts`, which may be too long for a header. */
+  /** Stands for `aliasMaps`, `allowPorts` and `exposure`, which may be too long for a header. */
   readonly reachDigest?: string;
   readonly scale?: Scale;
   readonly sleep?: SleepPolicy;
@@ -90,11 +90,13 @@ function digestIn({ programsDigest, programs }: Compared): string | undefined {
 export function reachVersionOf(
   given: Reach & Pick<SpecVersion, "reachDigest">,
 ): Pick<SpecVersion, "allow" | "private" | "aliases" | "reachDigest"> {
-  const { allow, aliases, aliasMaps = [], allowPorts = [] } = given;
+  const { allow, aliases, aliasMaps = [], allowPorts = [], exposure = {} } = given;
+  // A `kept` port has the version that it had before the upgrade.
+  const stated = Object.entries(exposure).flatMap((entry) => (entry[1] === "kept" ? [] : entry.join()));
   const reachDigest =
-    aliasMaps.length + allowPorts.length === 0
+    aliasMaps.length + allowPorts.length + stated.length === 0
       ? given.reachDigest
-      : tagDigestOf(JSON.stringify(formatReach({ aliasMaps, allowPorts })));
+      : tagDigestOf(JSON.stringify(formatReach({ aliasMaps, allowPorts })) + stated.toSorted().join());
   return omitUndefined({ allow, private: given.private, aliases, reachDigest });
 }
 

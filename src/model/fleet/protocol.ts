@@ -10,6 +10,7 @@ import { omitUndefined } from "../omit-undefined.ts";
 import type { JobSpec } from "../jobs/job.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 import { withoutEmptyReach } from "../network/destinations.ts";
+import { exposuresOf } from "../network/exposure.ts";
 
 /** The oldest protocol version that can share a fleet with this release. */
 export const oldestProtocol = 6;
@@ -42,6 +43,7 @@ export interface Addition {
  */
 export const additions: Addition[] = [
   { since: 7, change: (change) => change.kind === "hold" && "lost" in change },
+  { since: 7, spec: (spec) => spec.exposure !== undefined && exposuresOf(spec).size > 0 },
   {
     since: 7,
     template: ({ initContainers, containers }) =>
@@ -118,4 +120,9 @@ export function behindProblem(names: readonly string[]): Problem {
     message: `${names.join(", ")} ${are} an earlier release that does not support this`,
     next: `upgrade ${them}, then run the command again`,
   };
+}
+
+export function privatePortProblem({ name }: DeploymentSpec, behind: readonly string[]): Problem {
+  const problem = behindProblem(behind);
+  return { ...problem, message: `${name} has a private port, and ${problem.message}` };
 }

@@ -50,7 +50,7 @@ export interface AllowedPorts {
   readonly ports: readonly PortRange[];
 }
 
-/** `kept` is a port that was public under 0.5.0, and whose file has not said `public` or `private` since. */
+/** `kept` is a port that was public before protocol 7, and whose file has not said `public` or `private` since. */
 export const exposures = ["public", "private", "kept"] as const;
 export type PortExposure = (typeof exposures)[number];
 

@@ -18,6 +18,7 @@ import type { OpenEnum } from "../open-enum.ts";
 import type { DeploymentView } from "../views.ts";
 import { priorities } from "../scheduling/place.ts";
 import { allPortsOf } from "../network/published-aliases.ts";
+import { exposureKey, exposuresOf, webPorts } from "../network/exposure.ts";
 
 export interface Confinement {
   /** Set if the caller is not an operator. */
@@ -31,7 +32,6 @@ export const confined: Confinement = { isConfined: true };
  * that reason. Ports 80 and 443 are exempt, because deployments commonly need them.
  */
 const freePortMin = 1_024;
-const webPorts = [80, 443];
 /** These ulimits let a process preempt all others on its node, including the agent. */
 const schedulingLimits = ["rtprio", "nice"];
 
@@ -105,7 +105,13 @@ export function addedPrivilegeOf(
   before: DeploymentSpec | undefined,
 ): string | undefined {
   const had = before === undefined ? [] : privilegesOf(before);
-  return privilegesOf(spec).findLast((privilege) => !had.includes(privilege));
+  const exposures = exposuresOf(before);
+  const opened = allPortsOf(spec)
+    .filter((port) => isPrivilegedPort(placeOf(port)))
+    .map(exposureKey)
+    .filter((key) => spec.exposure?.[key] === "public" && exposures.get(key) === "private")
+    .map((key) => `the public host port ${key}`);
+  return [...opened, ...privilegesOf(spec)].findLast((privilege) => !had.includes(privilege));
 }
 
 export function addedPrivilegeProblem(subject: string, privilege: string | undefined): Problem | undefined {

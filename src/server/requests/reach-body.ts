@@ -9,7 +9,7 @@ import {
 import { choice, expected, listOf } from "../../manifest/schemas/text-schemas.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { parseAlias, parseCaller } from "../../manifest/values/alias-and-allow.ts";
-import { parseName } from "../../manifest/values/fields.ts";
+import { parseName, parsePortNumber } from "../../manifest/values/fields.ts";
 import { aliasesMax, callersMax, entryPortsMax, exposures } from "../../model/network/reach.ts";
 import { integerInRange } from "./body-values.ts";
 import { parsed } from "./template-body.ts";
@@ -41,12 +41,22 @@ const allowedPorts = closedObject({
   ports: listOf("a list of port ranges", portRange, entryPortsMax),
 });
 
+const exposureKey = v.pipe(
+  v.string(),
+  v.check(
+    (key) => parsePortNumber(/^(?:auto:)?([1-9]\d*)\/(?:tcp|udp)$/.exec(key)?.[1] ?? "").ok,
+    expected("a port such as 5432/tcp or auto:80/tcp"),
+  ),
+);
+
 export const reachBodyEntries = {
   allow: v.exactOptional(listOf('a list such as ["shop/web"]', parsed(parseCaller), callersMax)),
   allowPorts: v.exactOptional(listOf("a list of maps", allowedPorts, callersMax)),
   aliases: v.exactOptional(listOf('a list such as ["my_db"]', parsed(parseAlias), aliasesMax)),
   aliasMaps: v.exactOptional(listOf("a list of maps", aliasMap, aliasesMax)),
-  exposure: v.exactOptional(v.record(v.string(), choice(exposures))),
+  exposure: v.exactOptional(
+    v.record(exposureKey, choice(exposures), expected('a map such as {"5432/tcp": "public"}')),
+  ),
 };
 
 export function reachValidationErrors(spec: MixedReach & ReachMaps): readonly string[] {

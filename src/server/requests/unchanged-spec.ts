@@ -4,6 +4,7 @@ import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { baseHash, isSameVersion } from "../../model/deployment/spec-version.ts";
 import { haveSameDigests, type Pin } from "../../model/images/pin.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
+import { exposureChanges, withExposure } from "../../model/network/exposure.ts";
 
 /** Returns false in doubt. */
 export async function isUnchangedSpec(
@@ -14,8 +15,9 @@ export async function isUnchangedSpec(
   const found = await deployments.inspect(declared);
   if (!found.ok || runsAgain === true) return false;
   const view = found.value;
-  // `isSameVersion` compares these two fields.
-  const ignored = { template: undefined, replicas: undefined };
+  // `isSameVersion` compares the first two fields.
+  const ignored = { template: undefined, replicas: undefined, exposure: undefined };
+  if (exposureChanges(view.spec, withExposure(declared, view.spec)).length > 0) return false;
   if (view.status !== "active" || view.heldUpdate !== undefined || !haveSameDigests(pins, view.pins))
     return false;
   if (!Bun.deepEquals({ ...declared, ...ignored }, { ...view.spec, ...ignored })) return false;
@@ -23,7 +25,11 @@ export async function isUnchangedSpec(
   return (
     sealed.ok &&
     isSameVersion(
-      { ...sealed.value, templateHash: templateHashOf(sealed.value.template) },
+      {
+        ...sealed.value,
+        exposure: view.spec.exposure ?? {},
+        templateHash: templateHashOf(sealed.value.template),
+      },
       { ...view.spec, templateHash: baseHash(view.templateHash) },
     )
   );

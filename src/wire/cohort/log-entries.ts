@@ -35,6 +35,7 @@ import {
   requestIdSchema,
   messageSchema,
   openPortsSchema,
+  reachEntries,
 } from "../schemas/scalars.ts";
 import { embeddedConfigsSchema, portsSchema, templateSchema } from "../schemas/template.ts";
 import { peerViewRules } from "../views/deployments.ts";
@@ -495,6 +496,7 @@ const rolloutSchema = v.object({
       declaredMs: millisSchema,
       templateHash: hashSchema,
       template: templateSchema,
+      exposure: reachEntries.exposure,
       outcome: v.picklist(versionOutcomes),
       cause: v.exactOptional(causeSchema),
     }),

@@ -27,6 +27,7 @@ import { isAutoscaled, formatScale } from "../../../model/deployment/autoscaling
 import { workloadOf } from "../../../model/deployment/workload.ts";
 import { formatSpecChange, openConflict, templateDifferences } from "./conflicts.ts";
 import { isReplicatedSlot } from "../storage/forget-copies.ts";
+import { exposureChanges, withStricterExposure } from "../../../model/network/exposure.ts";
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
 
@@ -167,6 +168,8 @@ function noteConflict(
   const { where, node, opensConflict } = context;
   const change = formatChange(discarded, context);
   const helps = restoreCommands(draft, discarded, context);
+  const closed = withStricterExposure(draft.spec, draft.spec, discarded.spec);
+  if (exposureChanges(draft.spec, closed).length > 0) changeSpec(draft, closed, draft.templateHash, {});
   const commands = helps
     .map((one) => `${commandOf(one)}${one.kind === "apply" ? " with its manifest" : ""}`)
     .join(" && ");
@@ -206,6 +209,7 @@ function restoreCommands(
       declaredMs: draft.atMs,
       templateHash,
       template: spec.template,
+      ...omitUndefined({ exposure: spec.exposure }),
       outcome: "replaced",
       cause: causeText("applied-elsewhere"),
     };

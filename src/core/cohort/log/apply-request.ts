@@ -61,6 +61,7 @@ import { applyRestoreData } from "../storage/restore-data.ts";
 import { applyReplaceReplica } from "./release.ts";
 import { applyReserveStop } from "../scheduling/disruptions.ts";
 import { closedForData, hasFreeSlots, ownSlots } from "../slots.ts";
+import { hasPrivatePort, withExposure, withStricterExposure } from "../../../model/network/exposure.ts";
 
 /** Applies the change idempotently: a request ID that already has a response is skipped. */
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
@@ -280,14 +281,16 @@ function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "dec
   const { runsAgain, isConfined } = change;
   // Applying the running template again changes nothing, even if a restart has changed the template's hash.
   const isSame = change.templateHash === baseHash(draft.templateHash);
+  // The receiving node may have read an earlier spec, or have protocol 6. Only entries of protocol 7 make a port private.
+  const declared = hasPrivatePort(draft.spec) ? withExposure(change.spec, draft.spec) : change.spec;
   // Keep the config contents that are embedded in the current template. Newer contents arrive in a separate
   // `configs` log entry.
   const spec = isSame
     ? {
-        ...change.spec,
+        ...declared,
         template: withEmbeddedConfigs(change.spec.template, draft.spec.template.configs ?? []),
       }
-    : withKeptConfigs(draft, change.spec);
+    : withKeptConfigs(draft, declared);
   const before = waitingUpdate(draft);
   // The held update's hash was derived from `specVersion + 1`, so skip that number to keep the hashes
   // distinct.
@@ -306,6 +309,8 @@ function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "dec
       applySpec(draft, { ...draft.spec, template: running.template }, running.templateHash, {
         keepsVersion: true,
       });
+    // A port closes at once, and opens only with the update.
+    applySpec(draft, withStricterExposure(draft.spec, draft.spec, spec), draft.templateHash);
     draft.awaitedVersions = versions;
     holdUpdate(draft, { spec, ...version, ...omitUndefined({ isConfined }) });
     const desired = withCurrentReplicaCount(draft.spec, keepEverywhereCount(draft.spec, spec)).replicas;
@@ -448,7 +453,7 @@ function undo(
   // keep the hashes distinct.
   if (dropUpdate(draft, why) && keepsCopies === true) draft.specVersion += 1;
   const { template, templateHash } = undoTarget(draft, former.value, keepsCopies === true);
-  const restored = withFormerRoutes(draft, rolledBack(draft, template, flags), former.value.templateHash);
+  const restored = withFormerRoutes(draft, rolledBack(draft, template, flags), former.value);
   const response = applySpec(draft, restored, templateHash, {
     resumes: true,
     describe: (fields) => causeText("rollback", { ...fields, version: former.value.version }),

@@ -176,6 +176,7 @@ function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: Spe
     declaredMs,
     templateHash: draft.templateHash,
     template,
+    ...omitUndefined({ exposure: draft.spec.exposure }),
   };
   const gone: FormerVersion = hasFailed
     ? { ...about, outcome: "failed", cause: failed.cause }

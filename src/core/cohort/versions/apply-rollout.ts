@@ -44,7 +44,7 @@ export function applyFailed(
     return;
   }
   const template = templateToReturnTo(draft, back, causeText("config-failed", { cause }));
-  const restored = withFormerRoutes(draft, rolledBack(draft, template, flags), back.templateHash);
+  const restored = withFormerRoutes(draft, rolledBack(draft, template, flags), back);
   changeSpec(draft, restored, back.templateHash, { failure });
   note(draft, {
     kind: "failed",

@@ -15,6 +15,7 @@ import type { CohortState, HeldUpdate } from "../state.ts";
 import { formatVersion } from "./apply-rollout.ts";
 import { addPins } from "./pins.ts";
 import { boundedVersions, type FormerVersion } from "./versions.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 type Holding = Pick<CohortState, "heldUpdate" | "awaitedVersions">;
 
@@ -99,7 +100,13 @@ export function cancelUpdate(draft: Draft, update: HeldUpdate, cause: Cause): vo
   const rollout = draft.rollout ?? firstRollout(draft);
   draft.specVersion += 1;
   const version = draft.specVersion;
-  const about = { version, declaredMs, templateHash, template: spec.template };
+  const about = {
+    version,
+    declaredMs,
+    templateHash,
+    template: spec.template,
+    ...omitUndefined({ exposure: spec.exposure }),
+  };
   const failed: FormerVersion = { ...about, outcome: "failed", cause };
   const same = rollout.former.find((one) => one.templateHash === templateHash);
   if (same?.outcome !== "ran") {

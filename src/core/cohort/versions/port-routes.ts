@@ -2,8 +2,10 @@
 import { anyPort, type DeploymentSpec, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
 import { hostPortsOf, withHostPorts } from "../../../model/ingress/host-ports.ts";
+import type { FormerVersion } from "./versions.ts";
 import type { Draft } from "../log/draft.ts";
 import type { CohortState, PortRoute } from "../state.ts";
+import { withStricterExposure } from "../../../model/network/exposure.ts";
 
 function publishedRoutes(template: ReplicaTemplate): readonly PortRoute[] {
   return portsOf(template).flatMap(({ container: port, published, protocol, local, address }) => {
@@ -59,10 +61,16 @@ export function withRoutePorts(spec: DeploymentSpec, portOf: (route: PortRoute) 
 
 /**
  * Returns the spec with the ports to which its aliases and hosts led in a version that is being restored. A port that
- * has been corrected since then stays. Like `keepRoutes`, this needs no entry flag.
+ * has been corrected since then stays, and a port that is private now or was then is private. Like `keepRoutes`, this needs no entry flag.
  */
-export function withFormerRoutes({ openPorts }: Draft, spec: DeploymentSpec, hash: string): DeploymentSpec {
-  const { routes, ports = [] } = openPorts?.find(({ templateHash }) => templateHash === hash) ?? {};
+export function withFormerRoutes(
+  draft: Draft,
+  restored: DeploymentSpec,
+  former: FormerVersion,
+): DeploymentSpec {
+  const spec = withStricterExposure(restored, draft.spec, former);
+  const { routes, ports = [] } =
+    draft.openPorts?.find((one) => one.templateHash === former.templateHash) ?? {};
   if (routes === undefined) return spec;
   return withRoutePorts(spec, ({ name, port, protocol }) => {
     const old = routes.find((one) => one.name === name && one.protocol === protocol)?.port ?? port;

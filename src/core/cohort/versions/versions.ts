@@ -5,6 +5,7 @@
 import type { Cause } from "../../../model/causes/cause.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { VersionOutcome } from "../../../model/views.ts";
+import type { Exposure } from "../../../model/network/reach.ts";
 
 interface Version {
   readonly version: number;
@@ -15,6 +16,8 @@ interface Version {
 export interface FormerVersion extends Version {
   readonly templateHash: string;
   readonly template: ReplicaTemplate;
+  /** The spec's `exposure` when the version was replaced. */
+  readonly exposure?: Exposure;
   readonly outcome: VersionOutcome;
   /** Reason why the version failed. */
   readonly cause?: Cause;

@@ -3,7 +3,7 @@ import type { Service, ServicePort } from "kubernetes-types/core/v1";
 import { formatKey } from "../../object.ts";
 import type { Draft } from "../draft.ts";
 import { choose, type Field } from "../field.ts";
-import { hostPortsOf } from "../node-ports.ts";
+import { hostPortsOf, statedPublic } from "../node-ports.ts";
 import { MultiMap, type ObjectIndex } from "../object-index.ts";
 import { selectorOfLabels } from "../selectors.ts";
 import { declaredPort, runningContainers, type Workload } from "../workload.ts";
@@ -14,6 +14,7 @@ export interface PublishedPort {
   readonly container: number;
   readonly published: number;
   readonly protocol: string;
+  readonly public?: Draft;
 }
 
 export interface Services {
@@ -65,6 +66,9 @@ export function translateServices(index: ObjectIndex, hasPartialViews: boolean):
     const selected = selectedByService(service, index);
     checkService(service, selected, index);
     const ports = new MultiMap<Workload, Draft>();
+    const stated = statedPublic(service);
+    const isPublic =
+      stated.value === undefined && service.value?.spec?.type === "LoadBalancer" ? true : stated;
     for (const port of service.get("spec").get("ports").items()) {
       const protocol = protocolOf(port);
       const backends = backendsOf(selected, port);
@@ -94,11 +98,23 @@ export function translateServices(index: ObjectIndex, hasPartialViews: boolean):
             `is not published, because ${formatKey(workload)} uses the host's network: connect to port ${target} of its nodes`,
           );
         const numbers = usesHost || !serving.has(workload) ? [] : hostPorts;
-        const open = numbers.map((published) => ({ origin, container: target, published, protocol }));
+        const open = numbers.map((published) => ({
+          origin,
+          container: target,
+          published,
+          protocol,
+          public: isPublic,
+        }));
         for (const one of open) services.published.add(workload, one);
         for (const one of workload === owner ? open : []) services.templatePorts.add(workload, one);
         const published = workload === owner || numbers.length === 0 ? undefined : origin.with(numbers);
-        const fields = { name: port.get("name"), port: port.get("port"), protocol, published };
+        const fields = {
+          name: port.get("name"),
+          port: port.get("port"),
+          protocol,
+          published,
+          public: published && isPublic,
+        };
         ports.add(workload, port.with({ ...fields, target: port.get("targetPort").with(target) }));
       }
     }

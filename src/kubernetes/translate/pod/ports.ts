@@ -3,6 +3,7 @@ import type { Draft } from "../draft.ts";
 import type { Field } from "../field.ts";
 import { protocolOf, type PublishedPort } from "../network/services.ts";
 import { runningContainers, type Workload } from "../workload.ts";
+import { statedPublic } from "../node-ports.ts";
 
 interface Port extends Omit<PublishedPort, "published"> {
   readonly published?: number;
@@ -31,7 +32,10 @@ export function declaredPortsOf(workload: Workload): readonly Port[] {
         const address = origin.get("hostIP");
         const hostPort = { ...port, published, direct: true } as const;
         if (address.value === "127.0.0.1" || address.value === "::1") return { ...hostPort, local: true };
-        return address.value === "0.0.0.0" || address.value === "::" ? hostPort : { ...hostPort, address };
+        const stated = statedPublic(workload.root);
+        if (address.value !== "0.0.0.0" && address.value !== "::")
+          return { ...hostPort, address, public: stated };
+        return { ...hostPort, public: stated.value === undefined || stated };
       }),
   );
 }

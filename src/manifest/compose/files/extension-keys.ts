@@ -45,6 +45,8 @@ export const ownKeys = [...shortKeys, ...longServiceKeys];
 /** The keys of a top-level volume that set the fields of a volume document. */
 export const volumeDocumentKeys = volumeRows.flatMap(({ compose }) => compose?.key ?? []);
 export const multiWriterKey = `${prefix}multi-writer`;
+/** The key of a port in the long syntax. */
+export const publicKey = `${prefix}public`;
 /** The keys of a top-level volume. */
 export const volumeKeys = [...volumeDocumentKeys, multiWriterKey];
 
@@ -127,8 +129,14 @@ function noteUnusedAnchors(
 
 function noteInService(service: Tree, report: Report): void {
   for (const [key, { key: at, value }] of entriesOf(service)) {
-    noteMisplaced(value, freeFormKeys.includes(key), report);
-    if (!isExtension(key) || ownKeys.includes(key)) continue;
+    const parts =
+      key === "ports" && value.kind === "list"
+        ? value.items.map((one) => (one.kind === "map" ? withMember(one, publicKey, undefined) : one))
+        : [value];
+    for (const part of parts) noteMisplaced(part, freeFormKeys.includes(key), report);
+    if (key === publicKey)
+      report.refuse(at, `Muster reads ${publicKey} only in the long syntax of a port: move it there`);
+    if (!isExtension(key) || key === publicKey || ownKeys.includes(key)) continue;
     const suggestion = suggestExtensionKey(key);
     if (isLikeSecretsKey(key))
       report.refuse(at, `Muster reads ${secretsKey} only at the top level: move it there`);

@@ -6,8 +6,9 @@ import type { DraftValue } from "../services/draft.ts";
 import { expectList, expectMap, expectText, remarkIgnored } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, writtenText, type TextTree, type Tree } from "../files/tree.ts";
+import { publicKey } from "../files/extension-keys.ts";
 
-const portKeys = ["name", "mode", "host_ip", "target", "published", "protocol", "app_protocol"];
+const portKeys = [publicKey, "name", "mode", "host_ip", "target", "published", "protocol", "app_protocol"];
 
 interface PortParts {
   readonly host: string;
@@ -17,6 +18,8 @@ interface PortParts {
   readonly protocol: string;
   /** True for `mode: host`. */
   readonly isDirect?: boolean;
+  /** The value of `x-muster-public`. */
+  readonly stated?: string | undefined;
 }
 
 export function portsOf(tree: Tree | undefined, report: Report): readonly DraftValue[] {
@@ -65,6 +68,7 @@ function longPort(item: Tree, report: Report): PortParts | undefined {
     target: target.value,
     protocol: stringField("protocol")?.value ?? "tcp",
     isDirect: mode?.value === "host",
+    stated: stringField(publicKey)?.value,
   };
 }
 
@@ -100,6 +104,7 @@ function expandPorts(
     container,
     published: published?.[index] ?? "auto",
     ...bindFieldsOf(parts.host.replace(/^\[(.*)\]$/, "$1")),
+    ...(parts.stated === undefined ? {} : { public: parts.stated }),
     // `direct` publishes the port only on the replica's own node. An `auto` port always behaves that way, so
     // it needs no flag.
     ...(parts.isDirect === true && published !== undefined ? { direct: "true" } : {}),
@@ -108,7 +113,8 @@ function expandPorts(
 }
 
 function bindFieldsOf(host: string): { readonly [key: string]: Written } {
-  if (host === "" || host === "0.0.0.0" || host === "::") return {};
+  if (host === "") return {};
+  if (host === "0.0.0.0" || host === "::") return { public: "true" };
   return host === "127.0.0.1" || host === "::1" || host === "localhost"
     ? { local: "true" }
     : { address: host };

@@ -205,6 +205,7 @@ web.ports.0:
   host_ip: [spec, 127.0.0.1]
   protocol: [spec, udp]
   mode: [spec, host]
+  x-muster-public: [spec, "false"]
   name: [note, web]
   app_protocol: [note, http]
 

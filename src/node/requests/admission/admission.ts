@@ -24,6 +24,7 @@ import { findDemand, demandIn, type Finding } from "../quotas/namespace-use.ts";
 import type { GatedChange, QuotaGate } from "../quotas/quota-gate.ts";
 import { TakenPorts, type TakenPortsPorts } from "./taken-ports.ts";
 import { allPortsOf } from "../../../model/network/published-aliases.ts";
+import { withKeptPorts } from "../../../model/network/exposure.ts";
 
 export interface AdmissionPorts extends TakenPortsPorts {
   readonly quotas: Pick<Quotas, "of" | "covering">;
@@ -66,6 +67,19 @@ export class Admission {
     const problem = await this.#problemOf(key, change, confinement);
     if (problem !== undefined) return refused(problem);
     return change.kind === "run" ? write() : this.#quotaGate.pass(key, change, write);
+  }
+
+  /** Returns the spec with the `kept` ports that it takes over from another deployment, such as a renamed one. */
+  async withKeptPorts(spec: DeploymentSpec): Promise<DeploymentSpec> {
+    const rivals = this.#taken
+      .rivalsFor(spec, allPortsOf(spec))
+      .filter((one) => one.namespace === spec.namespace);
+    const ids = new Set(rivals.map(({ namespace, name }) => deploymentIdOf(namespace, name)));
+    const found = await Promise.all(ids.values().map((id) => findDemand(this.#ports, id)));
+    return withKeptPorts(
+      spec,
+      found.flatMap((one) => (one.kind === "declared" ? one.spec : [])),
+    );
   }
 
   /** Like `pass`, for a restart of `spec`. Only the restart of a job without a schedule is checked, because it begins a run. */

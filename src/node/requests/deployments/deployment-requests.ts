@@ -46,7 +46,7 @@ import {
 import { openHistory } from "../../cohorts/history/history-stream.ts";
 import { editorChangeProblem } from "../admission/editor-dry-run.ts";
 import { Admission, type AdmissionPorts, type AdmittedChange } from "../admission/admission.ts";
-import { specAcceptanceProblem } from "./spec-acceptance.ts";
+import { specAcceptanceProblem, withAdmittedExposure } from "./spec-acceptance.ts";
 import { listDeployments, liveRecords } from "./list-records.ts";
 import { DeploymentReads } from "./deployment-reads.ts";
 import { restoreDeployment } from "./restore-deployment.ts";
@@ -170,7 +170,7 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   async #admitAndDeclare(declared: DeploymentSpec, options: WithDeadline<DeclareOptions>): Promise<Written> {
-    const spec = await withNodeCount(this.#ports, declared);
+    const spec = await this.#admission.withKeptPorts(await withNodeCount(this.#ports, declared));
     const unfit = this.#acceptanceProblem(spec);
     if (unfit !== undefined) return refused(unfit);
     const full = this.#ports.discovery.isPartial && (await fullIndexProblem(this.#ports.directory, spec));
@@ -297,6 +297,12 @@ export class DeploymentRequests implements DeploymentsApi {
     if (!sealed.ok) return sealed;
     const spec = await withNodeCount(this.#ports, declared);
     const found = await this.inspect(spec);
+    const exposed = withAdmittedExposure(
+      spec,
+      found.ok ? found.value.spec : undefined,
+      this.#ports.discovery,
+    );
+    if (!exposed.ok) return exposed;
     const problem =
       this.#acceptanceProblem(spec) ??
       (found.ok || found.error.code === "not-found"

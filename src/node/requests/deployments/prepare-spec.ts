@@ -16,6 +16,10 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { WithDeadline } from "../../cohorts/routing/write-deadline.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { withStoredReach } from "./stored-reach.ts";
+import { withAdmittedExposure } from "./spec-acceptance.ts";
+import { protocolOfSpec } from "../../../model/fleet/protocol.ts";
+import { unconfirmedMachine } from "../../../core/routing/census.ts";
+import { pause } from "../../../ports/clock.ts";
 
 type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kind" | "createOnly">;
 
@@ -41,7 +45,13 @@ export async function prepareSpec(
   const seal = reusingCiphertexts(ports.seal, declared, held);
   const sealed = sealedSpec(declared, omitsContent(declared) ? held?.spec : undefined, seal, options);
   if (!sealed.ok) return sealed;
-  const spec = withStoredReach(ports.discovery, sealed.value, held);
+  const exposed = withAdmittedExposure(sealed.value, held?.spec, ports.discovery);
+  if (!exposed.ok) return exposed;
+  const spec = withStoredReach(ports.discovery, exposed.value, held);
+  // The leader refuses `exposure` until a census has confirmed the fleet's version, which takes a new fleet seconds.
+  const isEarly = (): boolean =>
+    held !== undefined && ports.discovery.behind(protocolOfSpec(spec)).includes(unconfirmedMachine);
+  for (let tries = 0; tries < 20 && isEarly(); tries += 1) await pause(ports.clock, 250);
   if (current !== "unread") {
     // `host-gateway` requires an operator only in a template with `reach`.
     const lateDenial = declarationProblem(options, spec, held?.spec);

@@ -1,0 +1,25 @@
+/** Adapts declarations to a fleet in which a machine still has protocol 6. */
+import type { DeploymentSpec } from "../model/deployment/spec.ts";
+import { isBehind, privatePortProblem } from "../model/fleet/protocol.ts";
+import { withoutExposure } from "../model/network/exposure.ts";
+import { ProblemError } from "../model/problems/problem.ts";
+import type { NodeView } from "../model/views.ts";
+
+interface Client {
+  nodes(): Promise<readonly NodeView[]>;
+}
+
+/** Returns the names of the machines without protocol 7. */
+export async function machinesBehind(client: Client): Promise<readonly string[]> {
+  return (await client.nodes()).flatMap(({ name, status, protocol = 0 }) =>
+    status !== "left" && isBehind(protocol, 7) ? name : [],
+  );
+}
+
+/** Returns the spec without `exposure` if the fleet lacks it. An older agent would refuse the unknown field. */
+export async function asSupported(client: Client, spec: DeploymentSpec): Promise<DeploymentSpec> {
+  const behind = Object.keys(spec.exposure ?? {}).length === 0 ? undefined : await machinesBehind(client);
+  const supported = behind?.length === 0 ? spec : withoutExposure(spec);
+  if (supported === undefined) throw new ProblemError(privatePortProblem(spec, behind ?? []));
+  return supported;
+}
