@@ -35,6 +35,8 @@ export type Note =
   | { readonly kind: "not-known"; readonly reason: string }
   /** No machine has the address of a published port. */
   | { readonly kind: "port-nowhere"; readonly place: HostPort }
+  /** The clients that the published ports admit. */
+  | { readonly kind: "exposure"; readonly reason: string }
   | { readonly kind: "firewall"; readonly problem: DeploymentProblem }
   /** The `metrics` label yields no scrape targets. */
   | { readonly kind: "not-scraped"; readonly reason: string }

@@ -119,9 +119,15 @@ export function manifestOf({ Command, ...task }: Task): ManifestFields {
     resources: { memory: task.Memory, cpu: `${Math.ceil(Math.round(task.Cpu * 1e6) / 1e3)}m` },
     ports: Object.entries(task.PortBindings ?? {}).map(([inside, outside]) => {
       const [, container, protocol = "tcp"] = /^(\d+)(?:\/(tcp|udp))?$/.exec(inside) ?? [];
-      if (container === undefined || !/^\d*$/.test(outside))
+      const [, isPublic, number] = /^(0\.0\.0\.0:)?(\d*)$/.exec(outside) ?? [];
+      if (container === undefined || number === undefined)
         throw invalid(`PortBindings: expected entries such as "80/tcp": "8080"`);
-      return { container, protocol, published: Number(outside) === 0 ? "auto" : outside };
+      return {
+        container,
+        protocol,
+        published: Number(number) === 0 ? "auto" : number,
+        ...(isPublic && { public: true }),
+      };
     }),
     ...(selectors.length === 0 ? {} : { place: { on: selectors.map(([key, value]) => `${key}=${value}`) } }),
   };

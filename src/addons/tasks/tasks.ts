@@ -22,9 +22,10 @@ export const tasks: Addon = {
     { name: "port", help: "port on every node", default: String(port), fault: upTo(65_535) },
     {
       name: "address",
-      help: "listen address; with 0.0.0.0, anyone who can reach a node can run containers",
+      help: "listen address, or private for private clients; with 0.0.0.0, anyone who can reach a node can run containers",
       default: loopback,
-      fault: (text) => (isIP(text) === 0 ? "expected an IP address" : undefined),
+      fault: (text) =>
+        isIP(text) === 0 && text !== "private" ? "expected an IP address or private" : undefined,
     },
     {
       name: "token",

@@ -24,7 +24,7 @@ import { refuseUnfinishedData } from "../volumes/unfinished.ts";
 import { refuseOutdatedDependencies } from "./outdated-jobs.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { changesTemplate, tagsOfSpecs, type MovedTags } from "./moved-tags.ts";
-import { networkFor, portNotes } from "./notes/ports.ts";
+import { networkFor, portNotes, exposureNotes } from "./notes/ports.ts";
 import { scrapeNotes } from "./notes/scraping.ts";
 import { portsFreedFirst } from "./port-conflicts.ts";
 import { dataFirst, readExistingSpecs, type ExistingSpecs } from "./existing-specs.ts";
@@ -139,9 +139,11 @@ export async function survey(
   const guests = await guestNotes(client, specs, toPrune);
   const sharedDirectories = await sharedDirectoryNotes(client, specs, there);
   const heldByEditors = await editorNotes(client, specs, toPrune);
+  const exposures = await exposureNotes(client, specs, [...left, ...views.values()], { services });
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
     ...(heldByEditors.get(deploymentName(spec)) ?? []),
     ...sharedDirectories(spec),
+    ...exposures(spec),
     ...portNotes(spec, network),
     ...csiNotes(spec, before(spec), csiDrivers),
     ...scrapeNotes(spec),

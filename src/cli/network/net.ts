@@ -14,6 +14,10 @@ import { connect, show, type Program } from "../root.ts";
 import { formatMissing } from "../replicas/stats.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatTable } from "../terminal/table.ts";
+import { formatPublishedPorts } from "../../format/published-ports.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { allPortsOf } from "../../model/network/published-aliases.ts";
 
 export function registerNet(program: Program, context: CliContext): void {
   const net = program.command("net").helpCommand(false);
@@ -35,7 +39,12 @@ export function registerNet(program: Program, context: CliContext): void {
     const client = connect(flags, context);
     const view = await client.network(options.node === true ? "node" : "fleet");
     const copyLinks = await client.copyLinks();
-    await show(context, flags, { ...view, copyLinks }, () => formatNetwork(view, copyLinks));
+    const listed = options.node === true || flags.json === true ? [] : await client.deployments(undefined);
+    const ports = listed.filter(isKnown).flatMap(({ spec, replicas }) => {
+      const texts = formatPublishedPorts({ ...spec, ports: allPortsOf(spec) }, replicas);
+      return texts.length === 0 ? [] : `${deploymentName(spec)} publishes ${texts.join(", ")}\n`;
+    });
+    await show(context, flags, { ...view, copyLinks }, () => formatNetwork(view, copyLinks) + ports.join(""));
   });
 }
 

@@ -159,7 +159,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: optionalTrueForm,
     type: "true or false",
     meaning:
-      "Also blocks connections from the same namespace, except from the deployment's own replicas and from those in `allow`. Published ports remain open to everyone. Changing this field does not replace replicas.",
+      "Also blocks connections from the same namespace, except from the deployment's own replicas and from those in `allow`. Published ports keep their clients. Changing this field does not replace replicas.",
     example: "true",
     flags: [
       { usage: "--private", help: "also block connections from the same namespace, except those in --allow" },

@@ -30,6 +30,7 @@ import {
   type DeploymentProblem,
 } from "./deployment-problem.ts";
 import { allPortsOf } from "../network/published-aliases.ts";
+import { keptPortId, keptPortProblems } from "./kept-ports.ts";
 
 /**
  * A deployment with its problems, as the API returns it. The API omits network problems, which the CLI adds.
@@ -39,7 +40,7 @@ export interface DiagnosedDeployment extends DeploymentView {
 }
 
 export function withProblems(view: DeploymentView, around: DiagnosisContext): DiagnosedDeployment {
-  return { ...view, troubles: problemsOf(view, around) };
+  return { ...view, troubles: allProblemsOf(view, around) };
 }
 
 /** Context for the diagnosis. Problems that depend on an omitted field are not reported. */
@@ -74,11 +75,21 @@ const scheduleWaitMs = 15 * 60_000;
 
 type Diagnosed = Omit<WatchedDeployment, "images" | "labels">;
 
-/** Returns the problems, most severe first. The list is empty for a healthy deployment. */
+/** Returns the problems that concern a wait or a change, most severe first. A healthy deployment has none. */
 export function problemsOf(view: DeploymentView, around: DiagnosisContext): readonly DeploymentProblem[] {
-  const { template, programs = {} } = view.spec;
+  return allProblemsOf(view, around).filter((one) => one.kind !== "reported" || one.id !== keptPortId);
+}
+
+function allProblemsOf(view: DeploymentView, around: DiagnosisContext): readonly DeploymentProblem[] {
+  const { template, programs = {}, exposure, application } = view.spec;
   return problemsOfWatched(
-    { ...view, programs, outline: outlineOf(template), ports: allPortsOf(view.spec) },
+    {
+      ...view,
+      programs,
+      outline: outlineOf(template),
+      ports: allPortsOf(view.spec),
+      ...omitUndefined({ exposure, application }),
+    },
     view.freshness.source,
     around,
   );
@@ -186,7 +197,8 @@ export function problemsOfWatched(
   // Problems of a one-off run never need attention: the run's caller sees the error, and the leader cleans
   // up.
   if (view.outline.isOneOff === true) return [...leaderless, ...all.map((one) => problem(one, "time"))];
-  return [...leaderless, ...all.toSorted((a, b) => needs.indexOf(b.needs) - needs.indexOf(a.needs))];
+  const sorted = [...leaderless, ...all.toSorted((a, b) => needs.indexOf(b.needs) - needs.indexOf(a.needs))];
+  return [...sorted, ...keptPortProblems(view, sorted)];
 }
 
 function problem(symptom: Symptom, need: Need, ...helps: readonly Help[]): DeploymentProblem {

@@ -22,6 +22,7 @@ export interface Outline {
   readonly canOverlap: boolean;
   readonly networkMode?: string;
   readonly isOneOff?: true;
+  readonly isKubernetes?: true;
   readonly missing?: string;
 }
 
@@ -41,5 +42,6 @@ export function outlineOf(template: ReplicaTemplate): Outline {
     canOverlap: canOverlap(template),
     ...omitUndefined({ networkMode, missing }),
     ...(template.oneOff === undefined ? {} : { isOneOff: true }),
+    ...(template.document === undefined ? {} : { isKubernetes: true }),
   };
 }

@@ -14,6 +14,7 @@ import type { PortSpec } from "../deployment/spec.ts";
 import type { UsageView } from "../usage/usage.ts";
 import type { DeploymentView, NodeView } from "../views.ts";
 import type { DocumentView } from "../storage/document.ts";
+import type { Exposure } from "../network/reach.ts";
 
 export const watchKinds = ["deployment", "node", "namespace", "event", "usage", "value", "document"] as const;
 export type WatchKind = (typeof watchKinds)[number];
@@ -67,6 +68,7 @@ export interface WatchedDeployment extends Omit<DeploymentView, "spec" | "epoch"
   /** The containers' images, in container order. */
   readonly images: readonly string[];
   readonly ports: readonly PortSpec[];
+  readonly exposure?: Exposure;
   readonly labels: Readonly<Record<string, string>>;
   readonly programs?: Programs;
   readonly outline: Outline;

@@ -41,6 +41,7 @@ export function statusUpdateOf(
     ...view,
     images: containers.map(({ image }) => image),
     ports: allPortsOf(spec),
+    ...omitUndefined({ exposure: spec.exposure }),
     labels,
     ...omitUndefined({ programs: spec.programs, application: spec.application, after: spec.after }),
     outline: outlineOf(spec.template),

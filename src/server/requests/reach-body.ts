@@ -55,7 +55,12 @@ export const reachBodyEntries = {
   aliases: v.exactOptional(listOf('a list such as ["my_db"]', parsed(parseAlias), aliasesMax)),
   aliasMaps: v.exactOptional(listOf("a list of maps", aliasMap, aliasesMax)),
   exposure: v.exactOptional(
-    v.record(exposureKey, choice(exposures), expected('a map such as {"5432/tcp": "public"}')),
+    v.pipe(
+      v.record(exposureKey, choice(exposures), expected('a map such as {"5432/tcp": "public"}')),
+      v.description(
+        "The clients of the ports that are published on every address, by `5432/tcp` or `auto:80/tcp`. A port without an entry is private, except 80 and 443. The agent writes `kept` for a port that has been public since an earlier release, and drops the entries of other ports. In a response without this field, all ports are public.",
+      ),
+    ),
   ),
 };
 

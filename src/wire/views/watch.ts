@@ -8,7 +8,7 @@ import type { StatusUpdate, Excerpt, LineId } from "../../model/watch/status-upd
 import type { Outline } from "../../model/problems/template-outline.ts";
 import type { WatchedDeployment } from "../../model/watch/stream.ts";
 import { historyEventSchema } from "../cohort/log-entries.ts";
-import { countSchema, groupIdSchema } from "../schemas/scalars.ts";
+import { countSchema, groupIdSchema, reachEntries } from "../schemas/scalars.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
 import { deploymentFieldsOf, peerViewRules } from "./deployments.ts";
 import { documentViewEntries } from "./documents.ts";
@@ -22,6 +22,7 @@ export function watchedDeploymentOf(is: ViewRules): Checked<WatchedDeployment> {
     ...fields,
     images: v.array(v.string()),
     ports: v.array(is.port),
+    exposure: reachEntries.exposure,
     labels: v.record(v.string(), v.string()),
     programs: v.exactOptional(programsSchema),
     application: v.exactOptional(v.string()),
@@ -32,6 +33,7 @@ export function watchedDeploymentOf(is: ViewRules): Checked<WatchedDeployment> {
       dataVolumes: v.array(v.string()),
       heldVolumes: v.exactOptional(v.array(v.string())),
       isHolder: v.exactOptional(v.literal(true)),
+      isKubernetes: v.exactOptional(v.literal(true)),
       canOverlap: v.boolean(),
       networkMode: v.exactOptional(v.string()),
       isOneOff: v.exactOptional(v.literal(true)),

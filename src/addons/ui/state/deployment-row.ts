@@ -250,7 +250,7 @@ export function deploymentRow(
       })),
     ),
     images: volume === undefined ? (is?.images ?? []).map(sanitize) : [],
-    ports: is === undefined ? [] : formatPublishedPorts(is.ports, is.replicas).map(sanitize),
+    ports: is === undefined ? [] : formatPublishedPorts(is, is.replicas).map(sanitize),
     names: [],
     labels: Object.entries(is?.labels ?? {}).map((pair) => pair.map(sanitize).join("=")),
     on: [...new Set(on)].toSorted(byName),

@@ -1,16 +1,27 @@
 /**
- * Warnings about valid but unreachable published ports: no node has their address, or a firewall drops their
+ * Notes on published ports: their clients, and warnings if no node has their address, or a firewall drops their
  * traffic.
  */
 import { absentPlaces, placeOf, type HostPort } from "../../../model/network/host-port.ts";
 import type { NetworkView } from "../../../model/network/network-views.ts";
-import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import type { DeploymentView } from "../../../model/views.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
 import { firewallProblems } from "../../../model/problems/network-diagnosis.ts";
 import { fleetNetworkView, isPublished } from "../../../client/queries/diagnosis-context.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Note } from "../../note.ts";
 import { allPortsOf } from "../../../model/network/published-aliases.ts";
+import {
+  exposureKey,
+  exposuresOf,
+  hasPrivatePort,
+  withExposure,
+  withKeptPorts,
+} from "../../../model/network/exposure.ts";
+import { formatPortName, formatStatement, type Notation } from "../../../model/network/port-advice.ts";
+import { formatClients } from "../../../format/published-ports.ts";
+import { machinesBehind } from "../../../client/earlier-release.ts";
 
 type Publisher = Pick<DeploymentSpec, "namespace" | "name" | "template">;
 
@@ -33,6 +44,60 @@ export function portNotes(spec: Publisher, network: NetworkView | undefined): re
     })),
     ...walls.map((problem): Note => ({ kind: "firewall", problem })),
   ];
+}
+
+/** `views` are the deployments that the specs replace. Without `services`, the specs come from flags. */
+export async function exposureNotes(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+  views: readonly DeploymentView[],
+  { services }: { readonly services?: readonly string[] } = {},
+): Promise<(spec: DeploymentSpec) => readonly Note[]> {
+  const behind = specs.some(isPublished) ? await machinesBehind(client) : [];
+  const current = views.map(({ spec }) => spec);
+  return (spec) => {
+    const name = deploymentName(spec);
+    const inFile = services?.includes(name) === true ? "compose" : "manifest";
+    const notation = spec.template.document === undefined ? (services ? inFile : "flag") : "kubernetes";
+    const before = current.find((one) => deploymentName(one) === name);
+    return clientNotes(withKeptPorts(spec, current), before, notation, behind);
+  };
+}
+
+/** Says which ports are public and private, and how to open each new port that is private by default. */
+function clientNotes(
+  spec: DeploymentSpec,
+  before: DeploymentSpec | undefined,
+  notation: Notation,
+  behind: readonly string[],
+): readonly Note[] {
+  const ports = allPortsOf(spec).filter(({ published, local }) => published !== undefined && local !== true);
+  if (ports.length === 0) return [];
+  const { exposure } = behind.length > 0 ? { exposure: undefined } : withExposure(spec, before);
+  const groups = Map.groupBy(ports, (port) => formatClients(port, exposure));
+  const parts = [...groups].map(
+    ([clients, some]) =>
+      `${clients} ${some.length === 1 ? "port" : "ports"} ${some.map(formatPortName).join(", ")}`,
+  );
+  const old = exposuresOf(before);
+  const closed = (groups.get("private") ?? []).filter(
+    (port) => exposure?.[exposureKey(port)] === undefined && old.get(exposureKey(port)) !== "private",
+  );
+  const texts = closed.map((port) =>
+    formatStatement(
+      port,
+      notation === "manifest" && !portsOf(spec.template).includes(port) ? "alias" : notation,
+      true,
+    ),
+  );
+  const shown = [...new Set(texts)];
+  if (shown.length > 0)
+    parts.push(
+      `to admit clients from the Internet, write ${shown.slice(0, 3).join(", ")}${shown.length > 3 ? " and so on" : ""}`,
+    );
+  if (behind.length > 0 && hasPrivatePort(withExposure(spec, undefined)))
+    parts.push(`no port is private while an earlier release runs on ${behind.join(", ")}`);
+  return [{ kind: "exposure", reason: parts.join("; ") }];
 }
 
 function addressBoundPortsOf({ template }: Publisher): readonly HostPort[] {

@@ -1,4 +1,4 @@
-import { networkFor, portNotes } from "../../../applying/deployments/notes/ports.ts";
+import { networkFor, portNotes, exposureNotes } from "../../../applying/deployments/notes/ports.ts";
 import { editorNotes } from "../../../applying/deployments/notes/editors.ts";
 import { surveyHosts } from "../../../applying/deployments/notes/ingress.ts";
 import { withImagePort } from "../../../applying/deployments/image-ports.ts";
@@ -102,6 +102,7 @@ export function registerRun(program: Program, context: CliContext): void {
     const response = await client.declare(spec, { createOnly: true });
     const notes = [
       ...[...heldByEditors.values()].flat(),
+      ...(await exposureNotes(client, [spec], []))(spec),
       ...portNotes(spec, await networkFor(client, [spec])),
       ...scrapeNotes(spec),
       ...sleepNotes(spec),

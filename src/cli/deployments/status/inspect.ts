@@ -56,6 +56,7 @@ import { ignoreRefusal } from "../../../model/problems/problem.ts";
 import { allPortsOf } from "../../../model/network/published-aliases.ts";
 import { formatBudget } from "../../../model/deployment/disruption.ts";
 import { mountedSharedVolumesOf } from "../../../model/storage/volumes.ts";
+import { exposureField, formatClients } from "../../../format/published-ports.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -106,6 +107,7 @@ export function registerInspect(program: Program, context: CliContext): void {
         {
           ...withVolumes(withProblems(view, diagnosisContext), all.filter(isHolder).map(diagnosed), all),
           health,
+          ...exposureField(view),
           ...(await readAwakeReasons(client, view)),
         },
         (shown) =>
@@ -170,7 +172,10 @@ function formatDeployment(
   if (command !== undefined) facts.splice(4, 0, ["command", JSON.stringify(command)]);
   for (const { image, digest } of view.pins ?? []) facts.push(["digest", `${image}@${digest}`]);
   for (const port of allPortsOf(view.spec))
-    facts.push(["port", `${writtenPort(port)}${port.direct === true ? ", direct" : ""}`]);
+    facts.push([
+      "port",
+      `${writtenPort(port)}${port.direct === true ? ", direct" : ""}${port.published === undefined || port.local === true ? "" : `, ${formatClients(port, view.spec.exposure)}`}`,
+    ]);
   const { allow, aliases } = formatReach(view.spec);
   const { application, after, update, place, guarantee, ordinals, disruption } = view.spec;
   if (template.runtime !== undefined) facts.push(["runtime", template.runtime]);

@@ -1,4 +1,4 @@
-import { formatPublishedPorts } from "../../../format/published-ports.ts";
+import { formatPublishedPorts, exposureField } from "../../../format/published-ports.ts";
 import { formatMissingVoters, missingVotersAdvice } from "../../../format/store-status.ts";
 import { listStores } from "../../../client/queries/store-quorum.ts";
 import { formatImages } from "../../../model/deployment/template.ts";
@@ -101,6 +101,7 @@ export function registerPs(program: Program, context: CliContext): void {
           .map((view) => ({
             ...withVolumes(view, holders, views),
             ...machineLossField(loss, view),
+            ...exposureField(view),
             health: ratedOf(view).health,
           })),
         (shown) =>
@@ -167,7 +168,11 @@ function formatDeployments(rows: readonly Row[], loss: LossAnswer, isTerminal: b
   const views = isTerminal ? [...groups.values()].flat() : rows;
   const hasApplications = isTerminal && groups.size > new Set(rows.map(({ namespace }) => namespace)).size;
   const hasHealth = isTerminal && rows.some(({ health }) => needsAttention(health.severity));
-  const ports = views.map(({ spec, replicas }) => formatPublishedPorts(allPortsOf(spec), replicas).join(","));
+  const ports = views.map(({ spec, replicas }) =>
+    formatPublishedPorts({ ...spec, ports: allPortsOf(spec) }, replicas)
+      .join(",")
+      .replaceAll(" ", ""),
+  );
   const hasPorts = ports.some((text) => text !== "");
   const restarts = views.map(({ replicas }) => replicas.reduce((sum, one) => sum + one.restarts, 0));
   const hasRestarts = restarts.some((count) => count > 0);

@@ -8,6 +8,7 @@ import { hasSeveralPods } from "../autoscalers.ts";
 import type { Field } from "../field.ts";
 import type { ObjectIndex } from "../object-index.ts";
 import { perPodLabels, refuseWith, type Workload } from "../workload.ts";
+import { statedPublic } from "../node-ports.ts";
 
 export function clusterIpOf(service: Field<Service>): Field<string> {
   const spec = service.get("spec");
@@ -61,9 +62,14 @@ export function checkService(
       `the maxSurge of ${formatKey(workload)} is not supported, so an update would interrupt ${formatKey(service.object)} on each node: use maxUnavailable to accept that, or remove internalTrafficPolicy`,
     );
 
+  const stated = statedPublic(service).value;
+  if (type.value === "NodePort" && stated === undefined)
+    type.note(
+      'a new node port admits only private clients; the annotation muster/public: "true" admits everyone',
+    );
   if (type.value !== "LoadBalancer") return;
   const ranges = spec.get("loadBalancerSourceRanges");
-  const isOpen = "cannot be enforced, because a published port accepts all clients that reach a node";
+  const isOpen = "cannot be enforced, because a port admits either all clients or all private clients";
   if (ranges.value?.length && !ranges.value.includes("0.0.0.0/0"))
     ranges.error(`${isOpen}: remove the field, and use a firewall or an Ingress`);
   for (const [key, annotation] of service.get("metadata").get("annotations").entries())
@@ -72,9 +78,14 @@ export function checkService(
         `${key}=${annotation.value?.slice(0, 16)}`,
       ) &&
       annotation.value !== "false" &&
+      (stated !== "false" || key.endsWith("source-ranges")) &&
       !(key.endsWith("source-ranges") && annotation.value === "0.0.0.0/0")
     )
-      annotation.harmful(`${isOpen}: use the type ClusterIP, or remove the annotation and use a firewall`);
+      annotation.harmful(
+        key.endsWith("source-ranges")
+          ? `${isOpen}: remove the annotation, and use a firewall or an Ingress`
+          : 'is ignored, so the ports would be public: add the annotation muster/public: "false"',
+      );
 }
 
 /** Exported objects have an address that nothing uses, so only a use of the address is refused. */

@@ -139,6 +139,7 @@ function outsidePorts(service: MapTree): {
       "address",
       "protocol",
     ].map((key): unknown => Reflect.get(value, key));
+    if (Reflect.get(value, "public") === "false") continue;
     if (local === undefined && address === undefined && protocol === "tcp" && Number(published) > 0)
       open.set(Number(container), Number(published));
   }

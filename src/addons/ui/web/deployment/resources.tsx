@@ -6,7 +6,6 @@ import {
   formatVerification,
 } from "../../../../format/copies-status.ts";
 import { formatPublishedPorts } from "../../../../format/published-ports.ts";
-import { anyPort } from "../../../../model/deployment/spec.ts";
 import { activeCopies } from "../../../../model/problems/copies-diagnosis.ts";
 import { sanitize } from "../../../../model/sanitize.ts";
 import type { WatchedDeployment } from "../../../../model/watch/stream.ts";
@@ -52,13 +51,7 @@ export function Addresses({ row: { is, key, names }, details }: Props) {
           </li>
         ))}
         {is.ports.map((port, at) => {
-          const chosen = is.replicas
-            .flatMap(({ chosenPorts = [] }) => chosenPorts)
-            .filter(({ container, protocol }) => container === port.container && protocol === port.protocol);
-          const published = formatPublishedPorts(
-            chosen.length > 0 && port.published === anyPort ? chosen : [port],
-            [],
-          );
+          const published = formatPublishedPorts({ ...is, ports: [port] }, is.replicas);
           return (
             <li key={at}>
               <span>
