@@ -2,16 +2,16 @@
 import type { DeploymentSpec } from "../model/deployment/spec.ts";
 import { isBehind, privatePortProblem } from "../model/fleet/protocol.ts";
 import { withoutExposure } from "../model/network/exposure.ts";
-import { ProblemError } from "../model/problems/problem.ts";
+import { ProblemError, ignoreRefusal } from "../model/problems/problem.ts";
 import type { NodeView } from "../model/views.ts";
 
 interface Client {
   nodes(): Promise<readonly NodeView[]>;
 }
 
-/** Returns the names of the machines without protocol 7. */
+/** Returns the names of the machines without protocol 7. A program that may not list them leaves this to its agent. */
 export async function machinesBehind(client: Client): Promise<readonly string[]> {
-  return (await client.nodes()).flatMap(({ name, status, protocol = 0 }) =>
+  return ((await client.nodes().catch(ignoreRefusal)) ?? []).flatMap(({ name, status, protocol = 0 }) =>
     status !== "left" && isBehind(protocol, 7) ? name : [],
   );
 }

@@ -12,8 +12,8 @@ export function exposureKey({ published, container, protocol }: PortSpec): strin
 }
 
 /**
- * Returns the clients of a published port. The node that receives a declaration always adds `exposure`, so only
- * a spec that was stored before the whole fleet was upgraded lacks it.
+ * Returns the clients of a published port. The node that receives a declaration adds `exposure` if the spec
+ * publishes a port, so only a spec that was stored before the whole fleet was upgraded lacks it then.
  */
 export function exposureOf(port: PortSpec, exposure: Exposure | undefined): PortExposure | "local" {
   if (port.local === true) return "local";
@@ -59,6 +59,9 @@ function withEntries<Spec extends Publisher>(
  * `kept`, as in a copy of a stored spec, counts only for a port that `held` lacks.
  */
 export function withExposure<Spec extends Publisher>(declared: Spec, held: Publisher | undefined): Spec {
+  // Replicas of `held` may still publish ports that the declaration lacks.
+  if ((declared.exposure ?? held?.exposure) === undefined && exposuresOf(declared).size === 0)
+    return declared;
   const before = exposuresOf(held);
   return withEntries(declared, (key) => {
     const stated = declared.exposure?.[key];

@@ -169,7 +169,9 @@ function noteConflict(
   const change = formatChange(discarded, context);
   const helps = restoreCommands(draft, discarded, context);
   const closed = withStricterExposure(draft.spec, draft.spec, discarded.spec);
-  if (exposureChanges(draft.spec, closed).length > 0) changeSpec(draft, closed, draft.templateHash, {});
+  const isFirst = draft.spec.exposure === undefined && closed !== draft.spec;
+  if (isFirst || exposureChanges(draft.spec, closed).length > 0)
+    changeSpec(draft, closed, draft.templateHash, {});
   const commands = helps
     .map((one) => `${commandOf(one)}${one.kind === "apply" ? " with its manifest" : ""}`)
     .join(" && ");

@@ -19,6 +19,7 @@ import { recoveredState } from "./recovered-state.ts";
 import { mayFail } from "../versions/versions.ts";
 import { sleepDefaults } from "../../../model/deployment/sleep.ts";
 import { fleetOf } from "../fleet.ts";
+import { hasPrivatePort } from "../../../model/network/exposure.ts";
 
 const deployment = "d".repeat(32);
 
@@ -402,4 +403,16 @@ test("a tombstone is a conflict although the winner has merged an earlier change
   const tombstone = recordWithDeclaration(after(other, { kind: "delete" }));
   const deletion = defined(lateDeletionOf(tombstone, recordWithDeclaration(winner), "c"), "a deletion");
   expect(conflicts(after(winner, deletion))).toHaveLength(1);
+});
+
+test("a port that either side made private is private after a merge with a conflict", () => {
+  const { template } = specOf(2, "web:1", [{ container: 5432, published: 5432, protocol: "tcp" }]);
+  const common = { ...state(), spec: { ...state().spec, template } };
+  const closed = (side: CohortState) => withSettings(side, { exposure: { "5432/tcp": "private" } });
+  for (const merged of [
+    met(scaled(common, 3), closed(recovered(common))),
+    met(closed(common), scaled(recovered(common), 3)),
+    met(common, closed(recovered(common))),
+  ])
+    expect(hasPrivatePort(merged.spec)).toBe(true);
 });
