@@ -162,6 +162,11 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     to: "src/linux/cgroup-root.ts",
     why: "doctor and the lab must treat the cgroup root as the agent does",
   })),
+  ...["src/lab/lab.ts", "src/lab/machine-agent.ts"].map((from) => ({
+    from,
+    to: "src/node/compose.ts",
+    why: "it tests for WireGuard as the agent does",
+  })),
   { from: "src/lab/lossy-disk.ts", to: "src/linux/", why: "it attaches loop devices, and calls ioctl" },
   { from: "src/cli/version.ts", to: "package.json", why: "the version is written there, once" },
   { from: "src/cli/linux-commands.ts", to: "src/lab/", why: "the command table includes the lab's commands" },

@@ -65,14 +65,11 @@ function found(check: string, change: Partial<MachineFacts>): Finding {
   );
 }
 
-test("encryption is ok when the agent uses wireguard-go", () => {
-  const network = {
-    ...{ node: "1", nodeName: "n1", encryption: "wireguard", mtuBytes: 1_350 },
-    ...{ problems: [], repairs: [], heldPorts: [] },
-  };
+test("encryption is ok with wireguard-go on a kernel without WireGuard", () => {
   const wireguard = { exitCode: 2, out: "", stderr: "Error: Unknown device type.\n" };
-  expect(found("encryption", { wireguard, network }).status).toBe("ok");
-  expect(found("encryption", { wireguard }).status).toBe("warning");
+  const programs = new Map([...healthy.programs, ["wireguard-go", "/usr/bin/wireguard-go"]]);
+  expect(found("encryption", { wireguard, programs }).status).toBe("ok");
+  expect(found("encryption", { wireguard }).detail).toContain("only with --encryption off");
 });
 
 test("a healthy machine gets no hints", () => {
@@ -183,7 +180,7 @@ describe("hints for a machine that lacks something", () => {
       "encryption",
       { wireguard: refusal },
       "warning",
-      "apt-get install --no-remove wireguard-go and set encryption: on",
+      "apt-get install --no-remove wireguard-go; otherwise",
     ],
     ["no nft", "nftables", { programs: without("nft") }, "failed", "apt-get install --no-remove nftables"],
     ["a kernel without nftables", "nftables", { packetFilter: refusal }, "failed", "modprobe"],

@@ -242,24 +242,20 @@ function vethPair(facts: MachineFacts): Finding {
 
 function encryption(facts: MachineFacts): Finding {
   const { wireguard, programs, userId } = facts;
-  const plain = "replica traffic to other machines is not encrypted";
+  const plain = "this machine can share a fleet only with --encryption off";
   if (wireguard === undefined && userId !== 0)
     return warning("encryption", "not tested", "run doctor as root");
   if (wireguard?.exitCode === 0)
     return programs.has("wg")
       ? ok("encryption", "WireGuard, in the kernel")
       : warning("encryption", `the program wg is not installed: ${plain}`, install(facts, "wg"));
-  if ((facts.network?.encryption ?? "none") !== "none")
-    return ok("encryption", "WireGuard through wireguard-go, which is slower than the kernel module");
   const missing = (["wg", "wireguard-go"] as const).filter((name) => !programs.has(name));
-  const program = [
-    ...(missing.length === 0 ? [] : [install(facts, ...missing)]),
-    "set encryption: on in /etc/muster/muster.yaml",
-  ];
+  if (missing.length === 0)
+    return ok("encryption", "WireGuard through wireguard-go, which is slower than the kernel module");
   return warning(
     "encryption",
     `the kernel has no WireGuard: ${plain}`,
-    `for slower encryption without the module, ${program.join(" and ")}; otherwise, ${moduleAdvice(facts, ["wireguard"])}`,
+    `for slower encryption without the module, ${install(facts, ...missing)}; otherwise, ${moduleAdvice(facts, ["wireguard"])}`,
   );
 }
 

@@ -101,7 +101,7 @@ export function installAdvice(distribution: readonly string[], needs: readonly N
   return [packaging.install, packaging.noRemove ?? [], wanted].flat().join(" ");
 }
 
-/** A time daemon could replace the machine's own, and wireguard-go also needs a setting, so both are left out. */
+/** A time daemon could replace the machine's own, so it is left out. */
 const unattendedNeeds: readonly Need[] = [
   "runtime",
   "conmon",
@@ -110,6 +110,7 @@ const unattendedNeeds: readonly Need[] = [
   "ip",
   "unshare",
   "wg",
+  "wireguard-go",
   "apparmor",
 ];
 
@@ -120,14 +121,13 @@ const unattendedNeeds: readonly Need[] = [
 export function unattendedInstall(
   distribution: readonly string[],
   findings: readonly { readonly advice?: string }[],
-  further: readonly Need[] = [],
 ): { readonly packages: readonly string[]; readonly script: string } | undefined {
   const packaging = packagingOf(distribution);
   if (packaging === undefined) return undefined;
   const advised = findings
     .flatMap(({ advice = "" }) => advice.split(packaging.install.join(" ")).slice(1))
-    .flatMap((text) => text.split(" "));
-  const missing = [...unattendedNeeds, ...further]
+    .flatMap((text) => text.split(/[ ;]/));
+  const missing = unattendedNeeds
     .map((need) => packaging.names[need])
     .filter((name) => advised.includes(name));
   if (missing.length === 0) return undefined;

@@ -71,6 +71,18 @@ export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceW
             : `the link from ${nodeName} to ${subject} loses packets`,
         next: `muster net shows the loss; check the network interface, cable and switch port of ${subject === undefined ? nodeName : "both machines"}`,
       };
+    case "no-path":
+      return {
+        brief: subject === undefined ? "no path" : `no path to ${subject}`,
+        what: `replicas on ${nodeName} cannot reach those on ${subject ?? "any other machine"}`,
+        next: "install WireGuard on both machines and open its UDP port, 51820 by default; muster net shows the cause",
+      };
+    case "unencrypted":
+      return {
+        brief: "unencrypted",
+        what: `replica traffic from ${nodeName} to ${subject} is still unencrypted, as it was before the upgrade`,
+        next: `follow "Encrypt an upgraded fleet" in ${manualCommand("reference/network-requirements")}, or accept it with --encryption off on ${nodeName}`,
+      };
     case "missing-cgroup":
       return formatMissingCgroup(nodeName, subject ?? "");
     default:

@@ -9,6 +9,7 @@ import { nodeOptions } from "../cli/machine/agent/up-settings.ts";
 import { prepareCgroups, processesByContainer, removeCgroups, thawCgroups } from "./cgroups.ts";
 import { command } from "./command.ts";
 import { createSystemDirectories, installedProgram, mountSystemDirectories } from "./empty-machine.ts";
+import { wireguardProblem } from "../node/compose.ts";
 import { LabError } from "./errors.ts";
 import {
   readLabFile,
@@ -446,6 +447,7 @@ export class Lab {
       await createSystemDirectories(this.#systemRootOf(one), {
         cgroupParent: `/${this.#cgroupOf(one)}`,
         ...agentSettings(this.#file),
+        ...(wireguardProblem() === undefined ? {} : { encryption: "off" }),
       });
   }
 

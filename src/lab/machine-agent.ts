@@ -3,6 +3,7 @@ import { openSync, closeSync, existsSync, readFileSync } from "node:fs";
 import { agentEnvironment } from "../cli/machine/agent/environment.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { noOverlayTaint } from "../model/fleet/labels-and-taints.ts";
+import { hasKernelWireguard, wireguardProblem } from "../node/compose.ts";
 import { LabError } from "./errors.ts";
 import { inMachine } from "./machine.ts";
 import { allPids, argumentsOf, isAlive, killProcess, pidNamespace } from "./processes.ts";
@@ -38,6 +39,7 @@ export async function startAgent(place: AgentLocation, args: readonly string[]):
     env: {
       ...agentEnvironment,
       ...machineEnvironment(),
+      ...(place.isEmpty ? {} : encryptionEnvironment()),
       ...(place.hasLossyDisk ? lossyDiskEnvironment() : {}),
     },
     detached: true,
@@ -63,6 +65,11 @@ export async function startAgent(place: AgentLocation, args: readonly string[]):
 /** Returns the environment without `MUSTER_` variables, which are meant for the host's own agent. */
 function machineEnvironment(): Readonly<Record<string, string | undefined>> {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("MUSTER_")));
+}
+
+/** A lab's links never leave the computer, so they are not worth the cost of wireguard-go. */
+function encryptionEnvironment(): Readonly<Record<string, string>> {
+  return wireguardProblem() === undefined && hasKernelWireguard() ? {} : { MUSTER_ENCRYPTION: "off" };
 }
 
 /** Returns the variables that keep unflushed writes to replicated volumes in the page cache, where a power cut loses them. */

@@ -241,6 +241,10 @@ export class Agent implements NodeApi {
     await pause(this.#ports.clock, timeoutMs, decided.signal);
   }
 
+  get allowsPlainTraffic(): boolean {
+    return this.#modules.network?.encryption !== "on";
+  }
+
   get peers(): Modules["peers"] {
     return this.#modules.peers;
   }
@@ -402,7 +406,7 @@ export class Agent implements NodeApi {
     const names = [...avoided].map((id) => membership.record(id)?.name ?? id);
     this.#ports.logger.info("packet loss has changed", { onMostLinks: isOwn, avoided: shortList(names, 8) });
     network?.packetLossChanged();
-    resourceMonitor.packetLossChanged();
+    resourceMonitor.networkChanged();
     this.watch.fleetChanged(false);
   }
 

@@ -46,11 +46,9 @@ import { TlsTransport } from "../adapters/transports/tls/tls-transport.ts";
 import { logsToJournal } from "../linux/journal.ts";
 import { migrate } from "../migrations/migrate.ts";
 import { fleetPrefix } from "../model/network/address.ts";
-import { advise } from "../model/problems/advice-text.ts";
 import { parseIpv4Range } from "../model/network/ipv4-range.ts";
 import { protocolVersions } from "../model/fleet/protocol.ts";
 import { shortId } from "../model/ids.ts";
-import { ProblemError } from "../model/problems/problem.ts";
 import type { Resources } from "../model/deployment/spec.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
 import { Ages } from "./turn/ages.ts";
@@ -131,13 +129,6 @@ const architecture = process.arch === "x64" ? "amd64" : process.arch;
  * new fleet (`fleet`, if given). Rejects with ProblemError.
  */
 export async function startNode(options: NodeOptions, fleet?: PendingFleet): Promise<RunningNode> {
-  const wireguardError = options.encryption === "on" ? wireguardProblem() : undefined;
-  if (wireguardError !== undefined)
-    throw new ProblemError({
-      code: "unsupported",
-      message: `cannot start with --encryption on: ${wireguardError}`,
-      ...advise`${{ kind: "run-doctor" }} shows what to install; or use --encryption auto to start without encryption`,
-    });
   const clock = new SystemClock();
   const logger = new LineLogger(
     { clock, write: boundedLog(errorLines(Bun.stderr.writer()), options.dataDirectory) },
@@ -153,7 +144,11 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
   let logArchive: FileLogArchive | undefined;
   try {
     await migrate(store);
-    const { isFounder, ...own } = await identityFor({ dial: requestJoin, logger }, options, fleet);
+    const { isFounder, ...own } = await identityFor(
+      { dial: requestJoin, logger, wireguardProblem },
+      options,
+      fleet,
+    );
     const processMetrics = new ProcessMetrics();
     const groups = await openCgroups(logger, options, shortId(own.identity.id));
     logArchive = openLogArchive({ clock, logger, store }, options, shortId(own.identity.id));
@@ -281,6 +276,7 @@ export async function prepareVms(options: PrepareOptions): Promise<PreparedMachi
   return prepareMachine(options);
 }
 
+export { hasKernelWireguard, wireguardProblem } from "../adapters/fabrics/host/wireguard/preflight.ts";
 export { blockingFirewallChains } from "../adapters/fabrics/host/kernel/packet-filter.ts";
 
 /** Returns the UDP ports that receive overlay traffic from other machines. */
@@ -410,6 +406,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       capacity: capacityOf(options),
       fleetPrefix: fleetPrefix(fingerprintOf(identity.chain.founding.rootPem)),
       ...omitUndefined({ replicaRange }),
+      isEncryptionOff: options.encryption === "off",
       seeds,
       viewSize: identity.viewSize,
       admittedBy: parts.admittedBy,
@@ -496,6 +493,8 @@ function openTransport(
       isInDoubt: async (invite) => (await agentNow()?.fleet.invites.isInDoubt(invite)) ?? false,
       chain: () => keyring.chain,
       refusal: (isWebSocketOnly) => agentNow()?.joinRefusal(isWebSocketOnly),
+      wireguardProblem,
+      allowsPlain: () => agentNow()?.allowsPlainTraffic ?? options.encryption === "off",
       isInUse: (version) => agentNow()?.discovery.behind(version).length === 0,
     },
     { identity, name: options.name },

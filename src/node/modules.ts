@@ -474,6 +474,7 @@ export class Modules {
       peers: this.peers,
       membership: this.membership,
       imageMountOf: (terms) => this.replication?.mountPath(terms),
+      pathWarnings: () => this.network?.paths.warnings ?? [],
       hasDivergedCopy: () => this.replication?.hasDivergedCopy === true,
     });
   }
@@ -496,6 +497,7 @@ export class Modules {
       gossip: this.metaGossip,
       directory: this.directory,
       cutOffChanged: () => this.watchService.cutOffChanged(),
+      warningsChanged: () => this.resourceMonitor.networkChanged(),
       setNoOverlay: (isTainted: boolean) => this.condition.labelsAndTaints.setNoOverlay(isTainted),
       deploymentsOf: async (namespace: string) =>
         (await this.directory.get(indexRefOf(namespace))).entries.flatMap(({ id, isPresent }) =>

@@ -53,8 +53,8 @@ export interface NodeOptions extends NodePolicy, RuntimePaths {
   /** Path of a CNI configuration list. Its plugins give each replica an additional interface. */
   readonly cniNetwork?: string;
   /**
-   * Whether replica traffic between machines is encrypted. `on` falls back to userspace WireGuard if the
-   * kernel has none.
+   * `off` allows plain VXLAN with the machines that also allow it. `auto` and `on` require WireGuard, and differ only
+   * while no path needs it: `on` then starts wireguard-go anyway.
    */
   readonly encryption: "auto" | "on" | "off";
   /**
@@ -108,6 +108,7 @@ export interface AgentOptions {
   readonly fleetPrefix: string;
   /** The range from which the node takes its replica subnet. Undefined means the default range. */
   readonly replicaRange?: Ipv4Range;
+  readonly isEncryptionOff?: boolean;
   /** Makes the node outbound-only without a dial-back. */
   readonly outboundOnly?: boolean | undefined;
   readonly isWebSocketOnly?: boolean | undefined;

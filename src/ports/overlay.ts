@@ -40,11 +40,13 @@ export interface OverlayPeer {
   /** Other source addresses that the peer's packets may have, as on a host with several interfaces. */
   readonly otherAddresses?: readonly string[];
   readonly block: string;
-  /**
-   * The peer's WireGuard public key, from its `OverlayView`. Without a key, packets to the peer are not
-   * encrypted.
-   */
+  /** The peer's WireGuard public key, from its `OverlayView`. */
   readonly key?: string;
+  /**
+   * Forbids plain VXLAN in both directions, so that the path carries nothing without WireGuard. Any other path is
+   * plain until both nodes have keys and the peer replies over WireGuard.
+   */
+  readonly needsEncryption?: true;
   /**
    * The ends of the path that are outbound-only: this node (`local`), the peer (`remote`) or `both`. Such a
    * path works only with WireGuard.
@@ -188,6 +190,9 @@ export interface OverlayPath extends Pick<OverlayPeer, "node" | "address" | "nat
    * direction is blocked.
    */
   readonly isHeard: boolean;
+  readonly isEncrypted: boolean;
+  /** The path needs WireGuard, and one end has none. `OverlayView.problems` has the remedy. */
+  readonly lacksKey?: true;
 }
 
 /** The overlay's status, as shown by `muster net`. */
@@ -338,7 +343,7 @@ export interface Overlay {
   wireguardEndpoints(): Promise<WireguardEndpoints>;
   /**
    * Calls `changed` whenever a peer stops or resumes responding through the overlay, a path through NAT
-   * first responds or moves, or this node's key changes. The view already reflects the change.
+   * first responds or moves, a path becomes encrypted, or this node's key changes. The view already reflects the change.
    */
   watchPaths(changed: () => void): void;
   /** Probes all peers through the tunnel, so that the next view is current. Takes at most two seconds. */

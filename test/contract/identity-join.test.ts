@@ -3,6 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { chmod, mkdtemp, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { ProblemError } from "../../src/model/problems/problem.ts";
 import { oldestProtocol } from "../../src/model/fleet/protocol.ts";
 import { defined } from "../../src/model/assert.ts";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
@@ -52,6 +53,7 @@ async function startMember(
   identity: Identity,
   refusals: string[] = [],
   inUse = oldestProtocol,
+  more: Partial<ConstructorParameters<typeof JoinService>[0]> = {},
 ): Promise<TlsTransport> {
   const inviteStore = new InviteStore(new MemoryStore({ disk: new MemoryDisk() }));
   tables.set(identity.id, inviteStore);
@@ -65,6 +67,7 @@ async function startMember(
       chain: () => identity.chain,
       isInUse: (version) => version <= inUse,
       refusal: () => refusals.shift(),
+      ...more,
     },
     { identity },
   );
@@ -129,6 +132,59 @@ function dialWith(protocol: number | undefined): JoinDial {
     return requestJoin(address, { ...options, request: Buffer.from(request) });
   };
 }
+
+test("a machine of an earlier release joins only while a member also runs that release", async () => {
+  const home = await createIdentity("home");
+  const joinAt = async (inUse: number): Promise<string> => {
+    const addresses = (await startMember(home, [], inUse)).addresses();
+    const { token } = createInvite(home, { ttlMs, addresses, nowMs });
+    const options = { dataDirectory: join(directory, "late"), addresses, token };
+    return codeOf(joinFleet({ dial: dialWith(oldestProtocol) }, options));
+  };
+  expect(await joinAt(oldestProtocol + 1)).toBe("unsupported");
+  expect(await joinAt(oldestProtocol)).toBe("ok");
+});
+
+type Side = "on" | "off" | "on, without WireGuard" | "off, without WireGuard";
+test.each<[machine: Side, member: Side, installOn: string | undefined]>([
+  ["on", "on", undefined],
+  ["on", "off", undefined],
+  ["off", "on", undefined],
+  ["off, without WireGuard", "off, without WireGuard", undefined],
+  ["on, without WireGuard", "off", "this machine"],
+  ["off, without WireGuard", "on", "this machine"],
+  ["on", "off, without WireGuard", "the member"],
+  ["off", "on, without WireGuard", "the member"],
+])(
+  "a machine with encryption %s joins a member with %s, unless %p needs WireGuard",
+  async (own, other, installOn) => {
+    const problemOf = (side: Side) => () => (side.includes("without") ? "wg is missing" : undefined);
+    const home = await createIdentity("home");
+    const more = { allowsPlain: () => other.startsWith("off"), wireguardProblem: problemOf(other) };
+    const addresses = (await startMember(home, [], oldestProtocol, more)).addresses();
+    const { token: invite } = createInvite(home, { ttlMs, addresses, nowMs, isSingle: true });
+    const start = (name: string, wireguardProblem = problemOf(own), outboundOnly = false) =>
+      identityFor(
+        { dial: requestJoin, logger, wireguardProblem },
+        {
+          dataDirectory: join(directory, name),
+          join: [],
+          invite,
+          outboundOnly,
+          encryption: own.startsWith("off") ? "off" : "auto",
+        },
+      ).then(
+        () => "joined",
+        (error: unknown) => (error instanceof ProblemError ? JSON.stringify(error.problem) : String(error)),
+      );
+    const result = await start("new");
+    if (installOn === undefined) return expect(result).toBe("joined");
+    expect(result).toMatch(new RegExp(`install wireguard-tools on ${installOn}.*--encryption off`));
+    expect(await loadIdentity(join(directory, "new"))).toBeUndefined();
+    // The single-use invite still admits a machine that may stay outside the overlay.
+    expect(await start("outside", problemOf(own), true)).toBe("joined");
+  },
+);
 
 test("a joining machine gets the fleet's view size, and another size or an earlier release is refused", async () => {
   const start = async (

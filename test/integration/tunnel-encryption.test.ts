@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Tunnel } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import { parseAdvertisedKey } from "../../src/adapters/fabrics/host/wireguard/wireguard-key.ts";
+import type { OverlayPeer } from "../../src/ports/overlay.ts";
 import { rounds } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
@@ -65,19 +66,24 @@ describe.if(canRun("WireGuard tunnel encryption", [...networkPrograms, "wg", "wi
         .trim()
         .split("\n");
     /** Restarts a node's agent with encryption support. */
-    const upgrade = async (node: RigNode): Promise<Tunnel> => {
+    const upgrade = async (node: RigNode): Promise<Tunnel> => restart(node, "on");
+    const restart = async (node: RigNode, use: "auto" | "on" | "off"): Promise<Tunnel> => {
       node.tunnel.close();
       const tunnel = rig.reopen(node, undefined, {
         link: `${node.machine.slice(0, 6)}w${node.number}`,
-        use: "on",
+        use,
         keyPath: join(directory, `key-${node.number}`),
       });
       opened.push(tunnel);
       await tunnel.join(node.place);
       return tunnel;
     };
-    const exchangePeers = async (tunnels: readonly Tunnel[]): Promise<void> => {
-      const peers = rig.nodes.map(({ peer }, index) => {
+    const exchangePeers = async (
+      tunnels: readonly Tunnel[],
+      marks: Partial<OverlayPeer> = {},
+    ): Promise<void> => {
+      const peers = rig.nodes.map((node, index) => {
+        const peer = { ...node.peer, ...marks };
         const key = tunnels[index]?.state().key;
         return key === undefined ? peer : { ...peer, key };
       });
@@ -142,6 +148,89 @@ describe.if(canRun("WireGuard tunnel encryption", [...networkPrograms, "wg", "wi
         }
       for (const tunnel of tunnels) expect(tunnel.state()).toMatchObject({ mtuBytes: 1_350, problems: [] });
       expect(statSync(join(directory, "key-1")).mode & 0o777).toBe(0o600);
+    });
+
+    const required = { needsEncryption: true } as const;
+    /** Counts the plain VXLAN packets that a machine sends from now on. */
+    const countPlain = async ({ machine }: RigNode): Promise<() => Promise<number>> => {
+      await nft(
+        machine,
+        "table inet count { chain out { type filter hook output priority 0; udp dport 7441 counter; }; }",
+      );
+      return async () =>
+        Number(/packets (\d+)/.exec(await inside(machine, "nft", "list", "table", "inet", "count"))?.[1]);
+    };
+
+    test("a node that needs encryption sends no plain packet to a keyless or blocked peer, and accepts none", async () => {
+      rig = await makeTunnelRig(4);
+      await rig.connect();
+      const [first, second, third] = rig.nodes;
+      const tunnels = [await restart(first, "auto"), await upgrade(second), third.tunnel] as const;
+      const port = parseAdvertisedKey(tunnels[1].key ?? "")?.port;
+      await nft(
+        second.machine,
+        `table inet shut { chain in { type filter hook input priority 0; udp dport ${port} drop; }; }`,
+      );
+      const peers = [
+        { ...second.peer, ...required, key: tunnels[1].key ?? "" },
+        { ...third.peer, ...required },
+      ];
+      await tunnels[0].setPeers(peers);
+      tunnels[0].setReplicas(deployment, [second.replica, third.replica]);
+      const sent = await countPlain(first);
+      const received = async () =>
+        /Icmp6InEchos\s+(\d+)/.exec(await inside(first.inside, "cat", "/proc/net/snmp6"))?.[1];
+      const before = await received();
+      const expectClosed = async (): Promise<void> => {
+        const pings = [second, third].flatMap((other) => [
+          ping(first, other.replica.ipv6, 1),
+          ping(first, other.replica.ipv4, 1),
+          ping(other, first.replica.ipv6, 1),
+        ]);
+        expect(await Promise.all(pings)).not.toContain(true);
+        expect([await sent(), await received()]).toEqual([0, before]);
+      };
+      await expectClosed();
+      expect(tunnels[0].state()).toMatchObject({
+        plain: [],
+        problems: [expect.stringMatching(/node-3 needs WireGuard .*wireguard-tools.*--encryption off/)],
+      });
+
+      await inside(first.fabric, "ip", "link", "del", `${first.machine.slice(0, 6)}w1`);
+      await tunnels[0].repair();
+      tunnels[0].close();
+      opened = opened.filter((one) => one !== tunnels[0]);
+      await (await restart(first, "auto")).setPeers(peers);
+      await expectClosed();
+    });
+
+    test("a node with encryption off uses WireGuard only while a peer needs it", async () => {
+      rig = await makeTunnelRig(4);
+      const [first, second] = rig.nodes;
+      const start = async (): Promise<readonly Tunnel[]> => {
+        for (const tunnel of opened.splice(0)) tunnel.close();
+        return Promise.all(rig.nodes.map((node) => restart(node, "off")));
+      };
+      let tunnels = await start();
+      await exchangePeers(tunnels);
+      expect(tunnels[0]?.state()).toMatchObject({ key: undefined, mtuBytes: 1_450 });
+      // The first exchange starts WireGuard, and the second distributes the keys.
+      await exchangePeers(tunnels, required);
+      await exchangePeers(tunnels, required);
+      const sent = await countPlain(first);
+      expect(await ping(first, second.replica.ipv6)).toBe(true);
+      tunnels = await start();
+      expect(await ping(first, second.replica.ipv6)).toBe(true);
+      await exchangePeers(tunnels, required);
+      expect(await sent()).toBe(0);
+
+      tunnels = await start();
+      await exchangePeers(tunnels);
+      await exchangePeers(tunnels);
+      expect(await ping(first, second.replica.ipv6)).toBe(true);
+      await tunnels[0]?.repair();
+      expect(tunnels[0]?.state()).toMatchObject({ key: undefined, mtuBytes: 1_450, problems: [] });
+      expect(await tunnels[0]?.repair()).toEqual([]);
     });
 
     test("no packet between two machines is lost while a third joins and leaves, and their agents restart", async () => {

@@ -27,6 +27,8 @@ export class MemoryRoutes {
   readonly closedAddresses = new Set<string>();
   /** Machines that do not reply. */
   readonly silent = new Set<NodeId>();
+  /** Machines that reply over WireGuard on a path that may be plain. */
+  readonly encrypted = new Set<NodeId>();
   firewall: NonNullable<OverlayView["firewall"]> = [];
   /** Notifies the running agent that a peer became unresponsive or recovered. */
   pathsChanged = (): void => {};
@@ -142,13 +144,14 @@ export class MemoryOverlay implements Overlay {
   }
 
   async view(): Promise<OverlayView> {
-    const paths = this.#routes.peers.map(({ node, address, nat }) => ({
+    const paths = this.#routes.peers.map(({ node, address, nat, needsEncryption }) => ({
       ...(nat === undefined ? {} : { nat }),
       node,
       address,
       port: 7_441,
       roundTripMs: this.#routes.silent.has(node) ? undefined : 0.25,
       isHeard: true,
+      isEncrypted: needsEncryption ?? (nat !== undefined || this.#routes.encrypted.has(node)),
     }));
     return { encryption: "none", mtuBytes: 1_430, repairs: [], firewall: this.#routes.firewall, paths };
   }

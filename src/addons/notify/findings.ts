@@ -116,8 +116,7 @@ export function findingsOf(
       machine.id,
       nodeFinding(machine, [...new Set(newDeaths.map(({ deployment }) => deployment))], nowMs),
     );
-    for (const topic of ["disk", "load", "clock", "copies", "network", "limits", "conflict"] as const)
-      found.set(`${topic} ${machine.id}`, warningFinding(machine, topic));
+    for (const topic of topics) found.set(`${topic} ${machine.id}`, warningFinding(machine, topic));
   }
   for (const store of state.stores ?? [])
     found.set(storeSubjectPrefix + storeName(store), storeFinding(store));
@@ -153,11 +152,13 @@ export function rateFleet(state: FleetState, nowMs: number): readonly RatedDeplo
   return [...rated.values()].filter(({ name }) => state.deployments.has(name) || state.unsure?.has(name));
 }
 
-type Topic = "disk" | "load" | "clock" | "copies" | "network" | "limits" | "conflict";
+const topics = ["disk", "load", "clock", "copies", "network", "paths", "limits", "conflict"] as const;
+type Topic = (typeof topics)[number];
 
 function topicOf(warning: ResourceWarning): Topic {
   if (isClockWarning(warning)) return "clock";
   if (isPacketLoss(warning)) return "network";
+  if (warning.kind === "no-path" || warning.kind === "unencrypted") return "paths";
   if (warning.kind === "diverged-copy") return "copies";
   if (warning.kind === "discarded-change") return "conflict";
   if (warning.kind === "missing-cgroup") return "limits";
@@ -175,6 +176,7 @@ function warningFinding({ name, status, warnings = [] }: NodeView, topic: Topic)
     clock: `the clock of ${name} no longer has a warning`,
     copies: `${name} no longer has a diverged copy`,
     network: `${name} no longer reports packet loss`,
+    paths: `${name} no longer reports a blocked or unencrypted path`,
     conflict: `${name} no longer reports a conflict`,
     limits: `the kernel of ${name} enforces all limits`,
   }[topic];

@@ -21,7 +21,7 @@ export const runtimeLabels = [...accelerations, ...nodeRuntimes, "cdi"] as const
  */
 export type RuntimeLabel = (typeof runtimeLabels)[number];
 
-/** The bit of `cdi` leaves room for further runtimes. */
+/** The bit of `cdi` leaves room for further runtimes. Bits 13 and 14 are `encryptionBits`. */
 function bitOf(label: RuntimeLabel): number {
   return 1 << (label === "cdi" ? 15 : runtimeLabels.indexOf(label));
 }

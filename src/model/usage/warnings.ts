@@ -9,6 +9,8 @@ import type { OpenEnum } from "../open-enum.ts";
  * `discarded-change`: a machine stores a conflict of the object in `subject`, which no deployment shows.
  * `packet-loss`: packets are lost on most links of a machine, or on its link to the machine in `subject`.
  * `missing-cgroup`: a machine's kernel lacks the `CgroupFeature` in `subject`.
+ * `no-path`: replica traffic reaches none of the other machines, or not those in `subject`.
+ * `unencrypted`: an upgraded member still sends plain VXLAN to the machines in `subject`.
  */
 export const warningKinds = [
   "space",
@@ -23,6 +25,8 @@ export const warningKinds = [
   "discarded-change",
   "packet-loss",
   "missing-cgroup",
+  "no-path",
+  "unencrypted",
 ] as const;
 export type WarningKind = (typeof warningKinds)[number];
 

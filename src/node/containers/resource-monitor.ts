@@ -48,6 +48,7 @@ export interface ResourceMonitorPorts extends PersistedRecordPorts, ResourceRead
   readonly metaGossip: Pick<MetaGossip, "setWarnings">;
   /** Returns where the replica's replicated volumes are mounted. */
   readonly imageMountOf: (terms: PromiseTerms) => string | undefined;
+  readonly pathWarnings: () => readonly ResourceWarning[];
   readonly hasDivergedCopy: () => boolean;
   readonly discardedList: { readonly warning: ResourceWarning | undefined };
 }
@@ -83,7 +84,8 @@ export class ResourceMonitor {
   }
 
   get warnings(): readonly ResourceWarning[] {
-    return [...this.#machine.active, ...this.#packetLossWarnings(), ...this.#cgroupWarnings()];
+    const network = [...this.#packetLossWarnings(), ...this.#ports.pathWarnings()];
+    return [...this.#machine.active, ...network, ...this.#cgroupWarnings()];
   }
 
   /** The kernel's features are known from the agent's start, so these warnings are not stored either. */
@@ -100,7 +102,7 @@ export class ResourceMonitor {
     return about.map((one) => ({ kind: "packet-loss", ...one }));
   }
 
-  packetLossChanged(): void {
+  networkChanged(): void {
     this.#ports.metaGossip.setWarnings(this.warnings);
   }
 

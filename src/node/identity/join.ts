@@ -8,6 +8,7 @@ import { errorCode, errorMessage } from "../../model/error-message.ts";
 import { formatOutdated, isOutdated, protocolVersions } from "../../model/fleet/protocol.ts";
 import { viewSizeConflict, webSocketOnlyRefusal } from "../../model/fleet/view-size.ts";
 import { preferredAddresses } from "../../model/fleet/websocket-address.ts";
+import { wireguardRemedies } from "../../model/network/encryption.ts";
 import { commandName } from "../../model/problems/advice-text.ts";
 import type { Admitter } from "../../model/views.ts";
 import type { Address, PeerAddress } from "../../ports/transport.ts";
@@ -83,6 +84,7 @@ const requestSchema = v.object({
   /** The machine's newest protocol version. A machine that omits it is outdated. */
   protocol: v.exactOptional(v.pipe(v.number(), v.safeInteger(), v.minValue(1))),
   viewSize: v.exactOptional(viewSizeSchema),
+  encryption: v.exactOptional(v.object({ allowsPlain: v.boolean(), canEncrypt: v.boolean() })),
 });
 const responseSchema = v.object({
   certificatePem: v.string(),
@@ -114,6 +116,8 @@ export interface JoinOptions {
   readonly isWebSocketOnly?: boolean;
   /** If set, the join fails unless the fleet has this view size. */
   readonly viewSize?: number | undefined;
+  /** If set, the join fails unless this machine and the member can have a path for replica traffic. */
+  readonly encryption?: v.InferOutput<typeof requestSchema>["encryption"];
 }
 
 export interface Joined {
@@ -144,6 +148,7 @@ export async function joinFleet(ports: { readonly dial: JoinDial }, options: Joi
       knowsKeyChanges: true,
       protocol: protocolVersions[1],
       viewSize: options.viewSize,
+      encryption: options.encryption,
       ...(isWebSocketOnly ? { isWebSocketOnly } : {}),
     }),
   );
@@ -317,6 +322,9 @@ export interface JoinServicePorts {
   readonly refusal?: (isWebSocketOnly: boolean) => string | undefined;
   /** Returns true if all members support a protocol version, so that the fleet may be using it. */
   readonly isInUse?: (version: number) => boolean;
+  /** Returns why this node cannot encrypt, if it cannot. */
+  readonly wireguardProblem?: () => string | undefined;
+  readonly allowsPlain?: () => boolean;
 }
 
 /**
@@ -390,10 +398,24 @@ export class JoinService {
   #refusal(protocol: number, machine: Partial<v.InferOutput<typeof requestSchema>>): string | undefined {
     const { isWebSocketOnly = false } = machine;
     const { viewSize } = this.#identity;
-    if (viewSize !== undefined && this.#ports.isInUse?.(protocol + 1) === true)
-      return "this machine runs an earlier release than the fleet, which a fleet with --view-size does not allow; upgrade this machine";
+    if (this.#ports.isInUse?.(protocol + 1) === true)
+      return "this machine runs an earlier release than every member of the fleet; upgrade this machine";
     if (viewSize !== undefined && isWebSocketOnly) return webSocketOnlyRefusal;
-    return viewSizeConflict(machine.viewSize, viewSize) ?? this.#ports.refusal?.(isWebSocketOnly);
+    return (
+      viewSizeConflict(machine.viewSize, viewSize) ??
+      this.#ports.refusal?.(isWebSocketOnly) ??
+      this.#pathRefusal(machine.encryption)
+    );
+  }
+
+  #pathRefusal(machine: JoinOptions["encryption"]): string | undefined {
+    if (machine === undefined || (machine.allowsPlain && this.#ports.allowsPlain?.() === true))
+      return undefined;
+    const member = this.#name ?? "the member";
+    if (!machine.canEncrypt)
+      return `${member} requires encryption, but this machine has no WireGuard; ${wireguardRemedies("this machine")}`;
+    const problem = this.#ports.wireguardProblem?.();
+    return problem && `${member} cannot encrypt replica traffic: ${problem}; ${wireguardRemedies(member)}`;
   }
 
   /** Uses up a single-use invite. Rejects if another node created it or another machine has used it. */

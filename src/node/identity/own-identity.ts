@@ -6,6 +6,7 @@ import { advise } from "../../model/problems/advice-text.ts";
 import { defined } from "../../model/assert.ts";
 import { rootsOf } from "../../model/fleet/key-chain.ts";
 import { viewSizeConflict, webSocketOnlyRefusal } from "../../model/fleet/view-size.ts";
+import { wireguardRemedies } from "../../model/network/encryption.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { Admitter } from "../../model/views.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -34,19 +35,22 @@ export interface OwnIdentity {
 export interface OwnIdentityPorts {
   readonly dial: JoinDial;
   readonly logger: Logger;
+  /** Returns why this machine cannot encrypt, if it cannot. */
+  readonly wireguardProblem?: () => string | undefined;
 }
 
 type IdentityOptions = Pick<
   NodeOptions,
   "dataDirectory" | "invite" | "join" | "outboundOnly" | "webSocket" | "viewSize"
->;
+> &
+  Partial<Pick<NodeOptions, "encryption">>;
 
 /**
  * Returns the stored identity, or else obtains one: by joining if there is an invite, and by creating a fleet
  * if not.
  */
 export async function identityFor(
-  { dial, logger }: OwnIdentityPorts,
+  { dial, logger, wireguardProblem }: OwnIdentityPorts,
   options: IdentityOptions,
   fleet?: PendingFleet,
 ): Promise<OwnIdentity> {
@@ -78,10 +82,21 @@ export async function identityFor(
     const identity = defined(await loadIdentity(dataDirectory), "the identity that was just saved");
     return { identity, seeds: [], isFounder: true };
   }
+  const isWebSocketOnly = options.webSocket?.isOnly === true;
+  // A former member must get back in. A machine that accepts no connections or no UDP may stay outside the overlay.
+  const needsPath = known === undefined && !isWebSocketOnly && options.outboundOnly !== true;
+  const problem = needsPath ? wireguardProblem?.() : undefined;
+  const allowsPlain = options.encryption === "off";
+  if (problem !== undefined && !allowsPlain)
+    throw new ProblemError({
+      code: "unsupported",
+      message: `this machine cannot encrypt replica traffic, so it cannot join: ${problem}`,
+      next: wireguardRemedies("this machine"),
+    });
+  const encryption = needsPath ? { allowsPlain, canEncrypt: problem === undefined } : undefined;
   try {
-    const isWebSocketOnly = options.webSocket?.isOnly === true;
     const joining = { dataDirectory, addresses: options.join, token: invite, known, isWebSocketOnly };
-    const { identity, members, admittedBy } = await joinFleet({ dial }, { ...joining, viewSize });
+    const { identity, members, admittedBy } = await joinFleet({ dial }, { ...joining, viewSize, encryption });
     logger.info("joined the fleet", { by: admittedBy.name, at: admittedBy.address });
     return { identity, seeds: members, isFounder: false, admittedBy };
   } catch (error) {

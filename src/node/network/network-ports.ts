@@ -1,5 +1,5 @@
 /** The dependencies and options of `Network`. */
-import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import type { DeploymentId } from "../../model/ids.ts";
 import type { Ipv4Range } from "../../model/network/ipv4-range.ts";
 import type { NameServer } from "../../ports/name-server.ts";
 import type { Overlay } from "../../ports/overlay.ts";
@@ -9,7 +9,7 @@ import type { Namespaces } from "../fleet/namespaces.ts";
 import type { EndpointsDriver } from "../endpoints/endpoints-driver.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import type { ListenedFamiliesPorts } from "./services/listened-families.ts";
-import type { OverlayMembershipPorts } from "./peers/overlay-membership.ts";
+import type { OverlayMembershipOptions, OverlayMembershipPorts } from "./peers/overlay-membership.ts";
 import type { HostNetworkMonitorPorts } from "./blocks/host-network-monitor.ts";
 import type { NatTraversalPorts } from "./nat/nat-traversal.ts";
 import type { MachineNetwork } from "./machine-network.ts";
@@ -36,13 +36,12 @@ export interface NetworkPorts
   readonly deploymentsOf: (namespace: string) => Promise<readonly DeploymentId[]>;
   /** Called when the result of `Network.isCutOff` has changed for some node. */
   readonly cutOffChanged: () => void;
+  readonly warningsChanged: () => void;
   /** If undefined, replicas use the host's resolvers. */
   readonly nameServer?: NameServer;
 }
 
-export interface NetworkOptions {
-  readonly id: NodeId;
-  readonly fleetPrefix: string;
+export interface NetworkOptions extends OverlayMembershipOptions {
   /** The range from which the node chooses its block. Undefined means the default range. */
   readonly replicaRange?: Ipv4Range;
 }

@@ -14,6 +14,8 @@ import { fleetNetwork } from "../../model/network/address.ts";
 import type { Advised } from "../../model/problems/advice.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
+import type { EncryptionMode } from "../../model/network/encryption.ts";
+import { areSameWarnings } from "../../model/usage/warnings.ts";
 import type { PortSpec } from "../../model/deployment/spec.ts";
 import type {
   OtherBlocks,
@@ -39,6 +41,7 @@ import { ListenedFamilies } from "./services/listened-families.ts";
 import { OpenNamespaces } from "./services/open-namespaces.ts";
 import { OverlayMembership } from "./peers/overlay-membership.ts";
 import { OwnReplicas } from "./local-replicas.ts";
+import { PathMonitor } from "./peers/path-monitor.ts";
 import { ReconcileLoop } from "./reconcile-loop.ts";
 import { networkFingerprint, PeerTable } from "./peers/peer-table.ts";
 import { PortTable, type PublishedPort } from "./services/port-table.ts";
@@ -55,6 +58,7 @@ const firstContactPollMs = 250;
 export class Network {
   readonly names: FollowedNames;
   readonly nat: NatTraversal;
+  readonly paths = new PathMonitor();
   /** Both are undefined with a full view. */
   readonly tunnels: Tunnels | undefined;
   readonly #aliasIndex: AliasIndex | undefined;
@@ -128,10 +132,7 @@ export class Network {
     this.#blocks = new KnownBlocks(ports);
     this.#hosts = new HostAddresses({ clock, lookUp: machineNetwork.lookUp, changed });
     this.#peers = new PeerTable({ hosts: this.#hosts, learned: (blocks) => this.#blocks.write(blocks) }, id);
-    this.nat = new NatTraversal(ports, () => {
-      this.#arePeersSynced = false;
-      this.fleetChanged();
-    });
+    this.nat = new NatTraversal(ports, () => this.#resyncPeers());
     this.#clientWaits = new ClientWaits({
       clock,
       expired: (deployment) => {
@@ -280,6 +281,15 @@ export class Network {
     void this.#passes.changed();
   }
 
+  #resyncPeers(): void {
+    this.#arePeersSynced = false;
+    this.fleetChanged();
+  }
+
+  get encryption(): EncryptionMode {
+    return this.#own.encryption;
+  }
+
   promiseTableChanged(): void {
     this.#isTableDirty = true;
     void this.#passes.changed();
@@ -372,6 +382,7 @@ export class Network {
     );
     const changed = unresponsive.symmetricDifference(this.#unresponsive);
     this.#unresponsive = unresponsive;
+    this.paths.deadline = this.#ports.clock.now();
     this.#cutOffChanged(changed);
     await this.#passes.changed();
   }
@@ -429,16 +440,33 @@ export class Network {
     if (this.#own.block !== undefined) await attempt(() => this.#nameService.begin());
     this.#resumed.resolve();
     if (this.#own.joined !== undefined) {
-      await attempt(() => this.#own.gossipKey());
+      // WireGuard may start only with the first peers, so the stored key stays in the gossip until then.
+      if (this.#hasBegun) await attempt(() => this.#own.gossipKey());
       await attempt(() => this.#syncRules());
       if (this.#hasBegun) await attempt(() => this.#services.sync());
-      if (this.#hasBegun) await attempt(() => this.nat.observe());
+      if (this.#hasBegun) await attempt(() => this.#observePaths());
       if (failure === "") await attempt(() => this.#cleanup.runIfDue());
     }
     if (failure !== "" && failure !== this.#failure)
       logger.warn("failed to configure the overlay network; retrying", { error: failure });
     this.#failure = failure;
     return failure === "" ? this.#deadline() : clock.now() + retryMs;
+  }
+
+  async #observePaths(): Promise<void> {
+    const { clock, overlay, membership, warningsChanged } = this.#ports;
+    await this.nat.observe();
+    if (clock.now() < this.paths.deadline) return;
+    const { paths = [] } = await overlay.view();
+    if (this.#own.recordPaths(paths, this.#peers.modes)) this.#resyncPeers();
+    // A member at the edge of a partial view may not have this node in its own view.
+    const direct = this.#syncedPeers
+      .filter(({ node, nat }) => nat === undefined && (this.tunnels?.has(node) ?? true))
+      .flatMap(({ node }) => membership.record(node) ?? []);
+    const { warnings } = this.paths;
+    this.paths.observe(clock.now(), paths, direct, this.encryption === "inherited");
+    this.nat.setIsolated(this.paths.isIsolated);
+    if (!areSameWarnings(warnings, this.paths.warnings)) warningsChanged();
   }
 
   async #syncRules(): Promise<void> {
@@ -525,7 +553,9 @@ export class Network {
    */
   async #syncPeers(): Promise<void> {
     const { overlay } = this.#ports;
-    const peers = this.nat.setPeers(this.#peers.peers);
+    const peers = this.nat.setPeers(
+      this.#peers.peers.map((peer) => this.#own.withEncryption(peer, this.#peers.modes.get(peer.node))),
+    );
     const gone = this.#syncedPeers.filter(({ node }) => !this.#peers.has(node));
     if (gone.length > 0) {
       await overlay.setPeers([...gone, ...peers], this.#otherBlocks);
@@ -535,10 +565,18 @@ export class Network {
     }
     await overlay.setPeers(peers, this.#otherBlocks);
     this.#syncedPeers = peers;
+    this.paths.deadline = this.#ports.clock.now();
   }
 
   #deadline(): Instant {
-    const parts = [this.#own, this.#hosts, this.#cleanup, this.#services, this.nat];
+    const parts: { readonly deadline: Instant | undefined }[] = [
+      this.#own,
+      this.#hosts,
+      this.#cleanup,
+      this.#services,
+      this.nat,
+    ];
+    if (this.#hasBegun) parts.push(this.paths);
     return Math.min(this.#recheckAt, ...parts.map(({ deadline }) => deadline ?? Infinity));
   }
 }

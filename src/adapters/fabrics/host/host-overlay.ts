@@ -56,10 +56,7 @@ export interface HostOverlayOptions {
   readonly statePath: string;
   /** UDP port, the same on all machines of a fleet. */
   readonly port: number;
-  /**
-   * WireGuard encryption. `auto` encrypts only if the kernel supports WireGuard. `on` falls back to
-   * wireguard-go otherwise, as `auto` does in a fleet with an outbound-only node.
-   */
+  /** See `WireguardOptions.use`. The peers determine which paths may be plain. */
   readonly encryption: "auto" | "on" | "off";
   /** IPv4 range for service addresses. If undefined, the node chooses one. */
   readonly serviceRange?: string | undefined;

@@ -257,7 +257,7 @@ const entries = {
   }),
   encryption: scalarSetting("auto, on or off", parseEncryption, {
     flag: "--encryption <mode>",
-    help: 'encrypt replica traffic between machines: "auto" if the kernel has WireGuard; "on" also falls back to wireguard-go, as "auto" does if a member is behind NAT (default: auto)',
+    help: '"auto" and "on" require WireGuard for replica traffic between machines; "off" allows plain traffic with the machines that also allow it (default: auto)',
     choices: encryptionUses,
   }),
   replicaRange: scalarSetting("a range such as 172.20.0.0/14", parseReplicaRange, {

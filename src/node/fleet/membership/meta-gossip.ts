@@ -5,6 +5,7 @@
 import type { Resources } from "../../../model/deployment/spec.ts";
 import { usualBlocks, type MemberMeta, type HostNetworkMeta } from "../../../model/fleet/member.ts";
 import type { LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
+import { encryptionBits, type EncryptionMode } from "../../../model/network/encryption.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Entropy } from "../../../ports/entropy.ts";
@@ -45,6 +46,7 @@ export class MetaGossip {
   #lastGossiped = "";
   #block: number | undefined;
   #wireguard: string | undefined;
+  #encryption: EncryptionMode = "on";
   #surroundings: HostNetworkMeta = {};
   #keys: string | undefined;
   #warnings: readonly ResourceWarning[] = [];
@@ -94,6 +96,12 @@ export class MetaGossip {
     this.#gossip();
   }
 
+  setEncryption(mode: EncryptionMode): void {
+    if (mode === this.#encryption) return;
+    this.#encryption = mode;
+    this.conditionChanged();
+  }
+
   setWarnings(warnings: readonly ResourceWarning[]): void {
     if (areSameWarnings(warnings, this.#warnings)) return;
     this.#warnings = warnings;
@@ -126,7 +134,8 @@ export class MetaGossip {
     const { free, labelsAndTaints, promises, membership, gossip } = this.#ports;
     const { metricsListen } = this.#options;
     const block = this.#block;
-    const runtimeBits = this.#ports.runtimeBits();
+    const runtimes = this.#ports.runtimeBits();
+    const runtimeBits = runtimes === undefined ? undefined : runtimes | encryptionBits[this.#encryption];
     const meta = gossipedMeta(this.#options, free(), {
       ...this.#ports.condition(),
       ...gossipedLabelsAndTaints(labelsAndTaints()),

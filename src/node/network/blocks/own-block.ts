@@ -1,19 +1,28 @@
 /**
  * This node's address block. The node claims a block once it knows the fleet's members, and then persists and
  * gossips the block. The WireGuard public key is stored in the same record, so that a restarted agent can
- * gossip both before it has set up the overlay.
+ * gossip both before it has set up the overlay. So is the encryption history, whose absence marks an upgraded member.
  */
 import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";
 import type { NodeId } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { blockSchema, wireguardSchema } from "../../../wire/membership/messages.ts";
+import { idSchema } from "../../../wire/schemas/scalars.ts";
+import type { EncryptionHistory } from "../peers/encryption-policy.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 import { BlockClaim, type ClaimContext } from "./block-claim.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { BlockLease, type BlockLeasePorts } from "./block-lease.ts";
 import { formatBlock, fits } from "./address-blocks.ts";
 
-const recordSchema = v.object({ block: blockSchema, key: v.exactOptional(wireguardSchema) });
+const recordSchema = v.object({
+  block: blockSchema,
+  key: v.exactOptional(wireguardSchema),
+  history: v.exactOptional(
+    v.object({ isInherited: v.boolean(), encrypted: v.pipe(v.array(idSchema), v.readonly()) }),
+  ),
+});
 
 export interface OwnBlockPorts extends PersistedRecordPorts, Omit<BlockLeasePorts, "clock"> {
   readonly discovery: Pick<Discovery, "isPartial" | "locate">;
@@ -25,6 +34,7 @@ export class OwnBlock {
   readonly #self: NodeId;
   #claim: BlockClaim | BlockLease;
   #key: string | undefined;
+  #history: EncryptionHistory = { isInherited: false, encrypted: [] };
 
   constructor(ports: OwnBlockPorts, self: NodeId) {
     this.#ports = ports;
@@ -52,6 +62,7 @@ export class OwnBlock {
     const stored = await this.#record.read();
     if (stored === undefined) return;
     this.#key = stored.key;
+    this.#history = stored.history ?? { isInherited: true, encrypted: [] };
     this.#claim = this.#claimOf(stored.block);
   }
 
@@ -71,6 +82,15 @@ export class OwnBlock {
 
   setKey(key: string | undefined): void {
     this.#key = key;
+    this.#write();
+  }
+
+  get history(): EncryptionHistory {
+    return this.#history;
+  }
+
+  setHistory(history: EncryptionHistory): void {
+    this.#history = history;
     this.#write();
   }
 
@@ -100,6 +120,10 @@ export class OwnBlock {
   #write(): void {
     const { block } = this;
     if (block === undefined) return;
-    this.#record.saveInBackground(() => (this.#key === undefined ? { block } : { block, key: this.#key }));
+    this.#record.saveInBackground(() => ({
+      block,
+      ...omitUndefined({ key: this.#key }),
+      history: this.#history,
+    }));
   }
 }

@@ -61,6 +61,10 @@ export class NatTraversal {
     this.#endpoints.setRelayed(new Map(indirect.map(({ node, relay }) => [node, relay?.node])));
   }
 
+  setIsolated(isIsolated: boolean): void {
+    this.#taint.setIsolated(isIsolated);
+  }
+
   /** Returns the user-facing reason why this node has tainted itself, if it has. */
   problem(view: OverlayView): string | undefined {
     return this.#taint.isTainted ? taintProblem(view, this.#peers) : undefined;

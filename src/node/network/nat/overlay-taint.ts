@@ -22,6 +22,7 @@ export class OverlayTaint {
   readonly #record: PersistedRecord<{ readonly isTainted: boolean }>;
   /** Undefined on a reachable node. */
   #isTainted: boolean | undefined;
+  #isIsolated = false;
   #deadline: Instant = Infinity;
 
   constructor(ports: OverlayTaintPorts) {
@@ -54,6 +55,12 @@ export class OverlayTaint {
     this.#set(isOutboundOnly ? (this.#isTainted ?? true) : undefined);
   }
 
+  /** Updates the taint of a reachable node, which `PathMonitor` decides. That taint is not persisted. */
+  setIsolated(isIsolated: boolean): void {
+    this.#isIsolated = isIsolated;
+    this.#ports.setNoOverlay(this.isTainted || isIsolated);
+  }
+
   /** Updates the taint of an outbound-only node. `view` must reflect `peers`. */
   observe(view: View, peers: readonly OverlayPeer[], hasLiveRelay: boolean): void {
     if (!this.isOutboundOnly) return;
@@ -76,7 +83,7 @@ export class OverlayTaint {
     this.#isTainted = isTainted;
     this.#deadline = Infinity;
     this.#record.saveInBackground(() => (isTainted === undefined ? undefined : { isTainted }));
-    this.#ports.setNoOverlay(this.isTainted);
+    this.#ports.setNoOverlay(this.isTainted || this.#isIsolated);
   }
 }
 
@@ -92,7 +99,7 @@ function causeOf(view: View, peers: readonly OverlayPeer[]): string {
   if (reachable.length === 0) return "no reachable machine is in the overlay network";
   const peer = reachable.find(({ key }) => key !== undefined);
   if (peer === undefined)
-    return "no reachable machine uses WireGuard; install the wireguard-tools package on them, and do not turn their encryption off";
+    return "no reachable machine uses WireGuard; install the wireguard-tools package on them, and wireguard-go if their kernels lack WireGuard";
   const path = view.paths?.find(({ node }) => node === peer.node);
   if (path === undefined) return "waiting for the first reply over WireGuard";
   return `no machine replies over WireGuard; allow outbound UDP here, and inbound UDP port ${path.port} on ${peer.name} (${path.address}) and the other reachable machines`;

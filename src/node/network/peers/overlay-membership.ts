@@ -1,13 +1,15 @@
 /**
  * This node's membership in the overlay network: joins the overlay with the claimed block, and gossips the
- * block and the WireGuard key.
+ * block, the WireGuard key and the encryption mode.
  */
 import type { NodeId } from "../../../model/ids.ts";
-import type { Overlay } from "../../../ports/overlay.ts";
+import type { EncryptionMode } from "../../../model/network/encryption.ts";
+import type { Overlay, OverlayPath, OverlayPeer } from "../../../ports/overlay.ts";
 import type { MetaGossip } from "../../fleet/membership/meta-gossip.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
 import type { ClaimContext } from "../blocks/block-claim.ts";
 import { formatBlock } from "../blocks/address-blocks.ts";
+import { nextHistory, withEncryption } from "./encryption-policy.ts";
 import { OwnBlock, type OwnBlockPorts } from "../blocks/own-block.ts";
 
 export interface OverlayMembershipPorts extends OwnBlockPorts {
@@ -16,7 +18,13 @@ export interface OverlayMembershipPorts extends OwnBlockPorts {
   readonly syncRules: () => Promise<void>;
   readonly promiseTable: Pick<PromiseTableDriver, "endpointsChanged">;
   /** Gossips this node's block and WireGuard key. */
-  readonly gossip: Pick<MetaGossip, "setBlock" | "setWireguardKey">;
+  readonly gossip: Pick<MetaGossip, "setBlock" | "setWireguardKey" | "setEncryption">;
+}
+
+export interface OverlayMembershipOptions {
+  readonly id: NodeId;
+  readonly fleetPrefix: string;
+  readonly isEncryptionOff?: boolean;
 }
 
 /** Time for other nodes to receive the block by gossip and configure their kernels. */
@@ -24,12 +32,12 @@ const propagationMs = 1_500;
 
 export class OverlayMembership {
   readonly #ports: OverlayMembershipPorts;
-  readonly #options: { readonly id: NodeId; readonly fleetPrefix: string };
+  readonly #options: OverlayMembershipOptions;
   readonly #own: OwnBlock;
   #joined: number | undefined;
   #cancelReport = (): void => {};
 
-  constructor(ports: OverlayMembershipPorts, options: { readonly id: NodeId; readonly fleetPrefix: string }) {
+  constructor(ports: OverlayMembershipPorts, options: OverlayMembershipOptions) {
     this.#ports = ports;
     this.#options = options;
     this.#own = new OwnBlock(ports, options.id);
@@ -41,8 +49,29 @@ export class OverlayMembership {
    */
   async start(): Promise<void> {
     await this.#own.start();
+    if (this.encryption === "off") this.#own.setHistory({ ...this.#own.history, isInherited: false });
+    this.#ports.gossip.setEncryption(this.encryption);
     this.#ports.gossip.setWireguardKey(this.#own.key);
     this.#ports.gossip.setBlock(this.#own.block);
+  }
+
+  get encryption(): EncryptionMode {
+    if (this.#options.isEncryptionOff === true) return "off";
+    return this.#own.history.isInherited ? "inherited" : "on";
+  }
+
+  withEncryption(peer: OverlayPeer, other: EncryptionMode = "on"): OverlayPeer {
+    const wasEncrypted = other !== "on" && this.#own.history.encrypted.includes(peer.node);
+    return withEncryption(peer, { own: this.encryption, other, wasEncrypted });
+  }
+
+  /** Updates the encryption history, and returns true if it has changed. */
+  recordPaths(paths: readonly OverlayPath[], modes: ReadonlyMap<NodeId, EncryptionMode>): boolean {
+    const history = nextHistory(this.#own.history, paths, modes, !this.#ports.discovery.isPartial);
+    if (Bun.deepEquals(history, this.#own.history)) return false;
+    this.#own.setHistory(history);
+    this.#ports.gossip.setEncryption(this.encryption);
+    return true;
   }
 
   /** The claimed block. */

@@ -6,6 +6,7 @@ import { isIP } from "node:net";
 import { machineHosts } from "../../../model/fleet/websocket-address.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
+import { encryptionModeOf, type EncryptionMode } from "../../../model/network/encryption.ts";
 import type { OverlayPeer } from "../../../ports/overlay.ts";
 import type { Address } from "../../../ports/transport.ts";
 import type { OtherClaim } from "../blocks/block-claim.ts";
@@ -25,6 +26,8 @@ export class PeerTable {
   readonly #places = new Map<NodeId, GossipedBlock>();
   #peers = new Map<NodeId, OverlayPeer>();
   #claims: readonly OtherClaim[] = [];
+  /** The encryption mode of each other member, including dead ones. */
+  modes: ReadonlyMap<NodeId, EncryptionMode> = new Map();
 
   constructor(ports: PeerTablePorts, self: NodeId) {
     this.#ports = ports;
@@ -64,13 +67,17 @@ export class PeerTable {
   update(members: readonly MemberRecord[], own: number | undefined, keepsBlocks: boolean): readonly NodeId[] {
     const others = members.filter(({ id, status }) => id !== this.#self && status !== "left");
     this.#learnBlocks(others, keepsBlocks);
+    const modes = this.modes;
+    this.modes = new Map(others.map(({ id, meta }) => [id, encryptionModeOf(meta)]));
     const present = others.filter(({ status }) => status !== "dead");
     const presentIds = new Set(present.map(({ id }) => id));
     this.#claims = [...this.#places].map(([id, { block }]) => ({ id, block, isPresent: presentIds.has(id) }));
     const before = this.#peers;
     const isOutboundOnly = members.some(({ id, meta }) => id === this.#self && meta.relays !== undefined);
     this.#peers = this.#reached(present, presentIds, own, isOutboundOnly);
-    const changed = [...this.#peers.values()].filter((peer) => !isSame(before.get(peer.node), peer));
+    const changed = [...this.#peers.values()].filter(
+      (peer) => !isSame(before.get(peer.node), peer) || modes.get(peer.node) !== this.modes.get(peer.node),
+    );
     const gone = [...before.keys()].filter((id) => !this.#peers.has(id));
     return [...changed.map(({ node }) => node), ...gone];
   }
@@ -168,5 +175,15 @@ function isSame(a: OverlayPeer | undefined, b: OverlayPeer): boolean {
 /** Returns a text that changes whenever one of the member's network-related fields changes. */
 export function networkFingerprint({ name, addresses, meta }: MemberRecord): string {
   const { block, farBlock, networks, wireguard, condition, relays } = meta;
-  return JSON.stringify([name, addresses, block, farBlock, networks, wireguard, condition, relays]);
+  return JSON.stringify([
+    name,
+    addresses,
+    block,
+    farBlock,
+    networks,
+    wireguard,
+    condition,
+    relays,
+    encryptionModeOf(meta),
+  ]);
 }

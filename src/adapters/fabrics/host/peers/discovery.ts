@@ -55,7 +55,7 @@ export class PeerDiscovery {
       if (unsecured.length === 0) return;
       const replied = await paths.secured(fleetPrefix, unsecured);
       if (this.#isClosed) return;
-      peers.secure(replied, clock.now());
+      peers.secure(replied);
       this.#tunnel.secured(replied.map(({ node }) => node));
       // Probe the MTU again, because WireGuard makes the packets larger on the same path.
       if (replied.length > 0) await this.discover(replied);

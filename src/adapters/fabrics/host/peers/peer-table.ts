@@ -1,6 +1,7 @@
 /** The table of tunnel peers, with the state of the path to each. */
 import type { Instant } from "../../../../core/machine.ts";
 import type { NodeId } from "../../../../model/ids.ts";
+import { wireguardRemedies } from "../../../../model/network/encryption.ts";
 import {
   isOutboundOnly,
   type OverlayPeer,
@@ -40,15 +41,9 @@ interface KnownPeer {
   probedAt: Instant;
   /** When a packet from the peer last arrived. */
   receivedAt: Instant;
-  /** When traffic to the peer switched to WireGuard. */
-  securedAt: Instant | undefined;
+  /** True if traffic to the peer uses WireGuard. */
+  isSecured: boolean;
 }
-
-/**
- * How long a peer's unencrypted packets are still accepted after this node has switched to WireGuard. The
- * peer may switch later.
- */
-const plainGraceMs = 60_000;
 
 const nothingKnown = {
   hasReplied: false,
@@ -98,21 +93,17 @@ export class PeerTable {
     const fresh = changed.map((advertised) => {
       const known = this.#peers.get(advertised.node);
       const peer = atNextAddress(advertised, undefined, (one) => this.#isUsable(one, place));
-      // A path through NAT never carries unencrypted packets.
-      const crossesNat = peer.nat !== undefined;
-      const sources = (crossesNat ? [] : [advertised.address, ...(advertised.otherAddresses ?? [])])
+      const sources = (allowsPlain(peer) ? [advertised.address, ...(advertised.otherAddresses ?? [])] : [])
         .map(addressBytes)
         .filter((address) => address !== undefined);
-      const path = this.#paths.check(peer, place);
-      const before = known?.peer.key === peer.key ? known?.securedAt : undefined;
-      const startsSecured = peer.key !== undefined && (crossesNat || earlier.has(macOf(peer.node)));
-      const securedAt = before ?? (startsSecured ? now : undefined);
+      const path = this.#check(peer, place);
+      const wasSecured = (known?.peer.key === peer.key && known?.isSecured) || earlier.has(macOf(peer.node));
       this.#peers.set(peer.node, {
         advertised,
         peer,
         sources,
         path,
-        securedAt,
+        isSecured: peer.key !== undefined && (wasSecured || !allowsPlain(peer)),
         addedAt: now,
         movedAt: now,
         ...nothingKnown,
@@ -130,7 +121,7 @@ export class PeerTable {
     if (known === undefined || "problem" in known.path) return undefined;
     return {
       ...known.peer,
-      isSecured: known.securedAt !== undefined,
+      isSecured: known.isSecured,
       ipv4MtuBytes: belowMinimum(known.pathMtuBytes),
     };
   }
@@ -138,21 +129,22 @@ export class PeerTable {
   /** Returns the peers that have a key but are not reached over WireGuard yet. */
   unsecured(): readonly OverlayPeer[] {
     return [...this.#peers.values()]
-      .filter(({ peer, securedAt }) => peer.key !== undefined && securedAt === undefined)
+      .filter(({ peer, isSecured }) => peer.key !== undefined && !isSecured)
       .map(({ peer }) => peer);
   }
 
-  secure(peers: readonly OverlayPeer[], now: Instant): void {
+  secure(peers: readonly OverlayPeer[]): void {
     for (const peer of peers) {
       const known = this.#peers.get(peer.node);
-      if (known?.peer === peer) known.securedAt = now;
+      if (known?.peer === peer) known.isSecured = true;
     }
+    if (peers.length > 0) this.#pathsChanged();
   }
 
   /** Returns the peers whose traffic is unencrypted, with the reason. */
   plain(): readonly { readonly peer: string; readonly reason: string }[] {
     return [...this.#peers.values()]
-      .filter(({ peer, securedAt }) => securedAt === undefined && peer.nat === undefined)
+      .filter(({ peer, isSecured }) => !isSecured && allowsPlain(peer))
       .map(({ peer: { name, key } }) => ({ peer: name, reason: plainReason(key) }));
   }
 
@@ -222,12 +214,14 @@ export class PeerTable {
       .filter(
         ({ roundTripMs, unresponsiveSince }) => roundTripMs !== undefined || unresponsiveSince !== undefined,
       )
-      .map(({ peer, roundTripMs, unresponsiveSince, receivedAt, securedAt }) => ({
+      .map(({ peer, roundTripMs, unresponsiveSince, receivedAt, isSecured }) => ({
         node: peer.node,
         address: peer.address,
         ...(peer.nat === undefined ? {} : { nat: peer.nat }),
+        isEncrypted: isSecured,
+        ...(lacksKey(peer) && { lacksKey: true }),
         port:
-          securedAt === undefined && peer.nat === undefined
+          !isSecured && allowsPlain(peer)
             ? port
             : (parseAdvertisedKey(peer.key ?? "")?.port ?? defaultWireguardPort),
         ...(unresponsiveSince === undefined
@@ -237,10 +231,8 @@ export class PeerTable {
   }
 
   /** Returns the addresses that may send unencrypted packets, in hexadecimal. */
-  sources(now: Instant): readonly string[] {
-    return [...this.#peers.values()]
-      .filter(({ securedAt }) => securedAt === undefined || now - securedAt < plainGraceMs)
-      .flatMap(({ sources }) => sources);
+  sources(): readonly string[] {
+    return [...this.#peers.values()].flatMap(({ sources }) => sources);
   }
 
   /**
@@ -263,12 +255,21 @@ export class PeerTable {
           );
           if (next.address !== known.peer.address) Object.assign(known, { peer: next, movedAt: now });
         }
-        known.path = this.#paths.check(known.peer, place);
+        known.path = this.#check(known.peer, place);
         if (JSON.stringify([known.peer.address, known.path]) === before) return false;
         known.pathMtuBytes = undefined;
         return true;
       })
       .map(({ peer }) => peer);
+  }
+
+  /** A path with a problem gets no route. */
+  #check(peer: OverlayPeer, place: OverlayPlace): PathCheck {
+    if (!lacksKey(peer)) return this.#paths.check(peer, place);
+    const remedies = wireguardRemedies("the machine without WireGuard");
+    return {
+      problem: `the path to ${peer.name} needs WireGuard on both machines, and carries nothing: ${remedies}`,
+    };
   }
 
   #isUsable(peer: OverlayPeer, place: OverlayPlace): boolean {
@@ -322,6 +323,14 @@ export class PeerTable {
   }
 }
 
+function allowsPlain({ nat, needsEncryption }: OverlayPeer): boolean {
+  return nat === undefined && needsEncryption === undefined;
+}
+
+function lacksKey({ key, needsEncryption }: OverlayPeer): boolean {
+  return needsEncryption === true && key === undefined;
+}
+
 /**
  * Returns true if a missing reply is probably only late. The peer's own requests pass NAT and WireGuard only
  * while both directions work, and a new handshake would interrupt the replicas' traffic.
@@ -336,6 +345,7 @@ function isSame(one: OverlayPeer | undefined, other: OverlayPeer): boolean {
     one.name === other.name &&
     one.key === other.key &&
     one.nat === other.nat &&
+    one.needsEncryption === other.needsEncryption &&
     String(one.otherAddresses) === String(other.otherAddresses)
   );
 }

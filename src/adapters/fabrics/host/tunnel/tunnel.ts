@@ -221,12 +221,13 @@ export class Tunnel {
     this.#advertised = peers;
     this.#absent = absent;
     // An outbound-only peer without WireGuard is no reason to slow down the other paths with wireguard-go.
-    const crossesNat = peers.some(({ nat, key }) =>
-      nat === "remote" ? key !== undefined : nat !== undefined,
+    const isNeeded = peers.some(({ nat, key, needsEncryption }) =>
+      nat === "remote" ? key !== undefined : nat !== undefined || needsEncryption,
     );
-    if (crossesNat && this.#encryption?.require() === true) {
+    if (this.#encryption?.setNeeded(isNeeded) === true) {
       await this.#encryption.ensure(this.#mtuBytes);
       this.#watch.ignoring(() => this.#ensureDevices(this.#joined()));
+      if (this.#encryption.index === undefined) this.#devices.remove([tunnelLinks.secured]);
     }
     const canEncrypt = this.#encryption?.key !== undefined;
     const others = this.#advertised.filter((peer) => peer.node !== node);
@@ -321,9 +322,12 @@ export class Tunnel {
     const problems = [...this.#peers.problems(), ...this.#entries.failures()];
     const { key } = this;
     const reason = this.#encryption?.problem ?? "WireGuard is not in use";
-    const plain = key === undefined ? [{ reason }] : this.#peers.plain();
-    const isNone = key === undefined || plain.length === this.#peers.all().length;
-    const encryption = plain.length === 0 ? "wireguard" : isNone ? "none" : "partly";
+    const peers = this.#peers.all();
+    const isClosed = peers.length > 0 && peers.every(({ needsEncryption }) => needsEncryption);
+    const plain = key === undefined && !isClosed ? [{ reason }] : this.#peers.plain();
+    if (key === undefined && isClosed) problems.unshift(`this machine cannot encrypt: ${reason}`);
+    const isNone = key === undefined || (plain.length > 0 && plain.length === peers.length);
+    const encryption = isNone ? "none" : plain.length === 0 ? "wireguard" : "partly";
     return { mtuBytes: this.#mtuBytes, encryption, plain, key, problems, paths: this.paths() };
   }
 
@@ -395,7 +399,7 @@ export class Tunnel {
   async #admitPeers(): Promise<void> {
     await this.#encryption?.setPeers(this.#joined(), this.#peers.all(), this.#nat);
     const blocks = [...this.#advertised.map(({ block }) => block), ...this.#absent];
-    await this.#filter.setMembers(this.#peers.sources(this.#clock.now()), this.#numbers.all(), blocks);
+    await this.#filter.setMembers(this.#peers.sources(), this.#numbers.all(), blocks);
   }
 
   #ensureDevices(place: OverlayPlace): readonly string[] {
@@ -496,7 +500,7 @@ export class Tunnel {
 
 /**
  * Drops a peer's WireGuard key if the key is invalid or this node cannot encrypt. Without a key, traffic to
- * the peer is unencrypted, or impossible if the path crosses NAT.
+ * the peer is impossible, unless the path allows plain VXLAN.
  */
 function withUsableKey(peer: OverlayPeer, canEncrypt: boolean): OverlayPeer {
   const { key, ...plain } = peer;

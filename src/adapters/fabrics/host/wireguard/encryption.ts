@@ -1,10 +1,7 @@
-/**
- * WireGuard encryption for the tunnel, if this machine supports WireGuard. Traffic to a peer switches once
- * both nodes have each other's key and a reply has arrived over WireGuard. A fleet therefore migrates one
- * machine at a time, without packet loss.
- */
+/** WireGuard encryption for the tunnel: the device's life cycle, and its peers and routes. */
 import { errorMessage } from "../../../../model/error-message.ts";
 import type { NodeId } from "../../../../model/ids.ts";
+import { encryptionOffReason } from "../../../../model/network/encryption.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import {
@@ -50,7 +47,8 @@ export class Encryption {
   #index: number | undefined;
   #nextTry = -Infinity;
   #reason = "";
-  #isRequired: boolean;
+  /** Undefined until the peers are known. */
+  #isNeeded: boolean | undefined;
   #ensuring: Promise<unknown> = Promise.resolve();
 
   constructor(ports: EncryptionPorts, options: EncryptionOptions) {
@@ -59,7 +57,7 @@ export class Encryption {
     this.#log = ports.log;
     this.#link = options.link;
     this.#use = options.use;
-    this.#isRequired = options.use === "on";
+    this.#isNeeded = options.use === "on" || undefined;
     this.#publicKey = key.publicKey;
     this.#wireguard = new Wireguard(ports, options, key);
   }
@@ -80,14 +78,14 @@ export class Encryption {
   }
 
   /**
-   * Allows wireguard-go from now on, because a path through NAT has no unencrypted fallback. Returns true if
-   * `ensure` should be called again.
+   * Records whether a path needs WireGuard. From the first such path until the agent stops, the node uses
+   * WireGuard in any mode, and may start wireguard-go. Returns true if `ensure` should be called again.
    */
-  require(): boolean {
-    if (this.#isRequired) return false;
-    this.#isRequired = true;
-    this.#nextTry = -Infinity;
-    return this.#index === undefined;
+  setNeeded(isNeeded: boolean): boolean {
+    if (this.#isNeeded === true || this.#isNeeded === isNeeded) return false;
+    this.#isNeeded = isNeeded;
+    if (isNeeded) this.#nextTry = -Infinity;
+    return isNeeded ? this.#index === undefined : this.#use === "off";
   }
 
   /**
@@ -101,21 +99,26 @@ export class Encryption {
   }
 
   async #ensure(mtuBytes: number): Promise<boolean> {
-    if (this.#use === "off") {
+    // The device of the previous agent run stays until the peers are known, because one may need it.
+    const isWanted = this.#isNeeded ?? this.#wireguard.exists();
+    if (this.#use === "off" && !isWanted) {
       this.#wireguard.remove();
-      this.#reason = "the agent runs with --encryption off";
+      this.#index = undefined;
+      this.#reason = encryptionOffReason;
       return false;
     }
     const now = this.#clock.now();
     if (this.#index === undefined && now < this.#nextTry) return false;
     try {
-      const { index, isNew } = await this.#wireguard.ensure(mtuBytes + overheadBytes[6], this.#isRequired);
+      const { index, isNew } = await this.#wireguard.ensure(
+        mtuBytes + overheadBytes[6],
+        this.#isNeeded === true,
+      );
       this.#index = index;
       return isNew;
     } catch (error) {
       const reason = errorMessage(error);
-      if (reason !== this.#reason)
-        this.#log.info("the network between machines is not encrypted", { reason });
+      if (reason !== this.#reason) this.#log.info("WireGuard is not available", { reason });
       this.#reason = reason;
       this.#index = undefined;
       this.#nextTry = now + retryMs;

@@ -1,4 +1,4 @@
-/** Preflight check for WireGuard support, run before starting an agent that requires encryption. */
+/** Preflight check for WireGuard support, for a join and for the lab. */
 import { linkAttribute, linkHeader, linkInfo } from "../kernel/links.ts";
 import {
   netlinkFamily,
@@ -10,20 +10,20 @@ import {
 import { openNetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import { cString } from "../../../../linux/libc.ts";
 
-const triedLink = "mstw-try";
+const triedLink = `mstw-try${process.pid}`;
 
 /** Returns a human-readable description of the missing requirement, or undefined if there is none. */
 export function wireguardProblem(): string | undefined {
   if (Bun.which("wg") === null) return "the program wg is not installed";
   if (Bun.which("wireguard-go") !== null || hasKernelWireguard()) return undefined;
-  return "this machine's kernel has no WireGuard, and the program wireguard-go is not installed";
+  return "the kernel has no WireGuard, and the program wireguard-go is not installed";
 }
 
 /**
  * Creates and deletes a test device, because the kernel loads the module only when the first device is
  * requested.
  */
-function hasKernelWireguard(): boolean {
+export function hasKernelWireguard(): boolean {
   const libc = openNetworkCalls();
   const socket = new NetlinkSocket(libc, netlinkFamily.route);
   const name = attribute(linkAttribute.name, cString(triedLink));

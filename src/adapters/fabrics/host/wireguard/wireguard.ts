@@ -41,8 +41,8 @@ export interface WireguardOptions {
   /** Name of the device, unique among all links and fleets on the machine. */
   readonly link: string;
   /**
-   * `on` falls back to wireguard-go if the kernel lacks WireGuard. `auto` does so only for paths through NAT.
-   * `off` creates no device and removes an existing one.
+   * The WireGuard to use while no path needs it: the kernel's with `auto`, also wireguard-go with `on`, and none
+   * with `off`.
    */
   readonly use: "auto" | "on" | "off";
 }
@@ -107,6 +107,10 @@ export class Wireguard {
       this.#applying = undefined;
     });
     await this.#applying;
+  }
+
+  exists(): boolean {
+    return this.#ports.fabric.link(this.#options.link) !== undefined;
   }
 
   remove(): void {

@@ -64,9 +64,9 @@ export async function prepareMachine(machine: Machine, options: AddOptions): Pro
   );
   const distribution = distributionIds((await shell.run("cat /etc/os-release")).out);
   let findings = await agent.doctor();
-  // With this flag, the agent uses wireguard-go if the kernel has no WireGuard, or else fails to start.
-  const isEncrypted = options.up.values.get("--encryption") === "on";
-  const install = unattendedInstall(distribution, findings, isEncrypted ? ["wireguard-go"] : []);
+  const isPlain = options.up.values.get("--encryption") === "off";
+  const relevant = (all: typeof findings) => all.filter(({ check }) => !isPlain || check !== "encryption");
+  const install = unattendedInstall(distribution, relevant(findings));
   if (options.installsPackages && install !== undefined) {
     await report(`installing ${install.packages.join(", ")}`);
     // The output is captured, so that a broken connection does not kill the package manager with SIGPIPE.
@@ -91,9 +91,8 @@ export async function prepareMachine(machine: Machine, options: AddOptions): Pro
           ? "fix these problems on that machine, and run the command again"
           : "add --install-packages to install the missing programs",
     });
-  for (const { status, check, detail, advice } of findings)
-    if (status === "warning" && reportedChecks.includes(check) && !(isEncrypted && check === "encryption"))
-      await report(`warning: ${detail}; ${advice}`);
+  for (const { status, check, detail, advice } of relevant(findings))
+    if (status === "warning" && reportedChecks.includes(check)) await report(`warning: ${detail}; ${advice}`);
   if (!machine.hasSystemd)
     await report("warning: systemd is not running, so the agent will not start at boot");
   return agent;

@@ -4,6 +4,7 @@ import type { MusterClient } from "../../../../client/muster-client.ts";
 import type { FleetViews } from "../../../../client/queries/drain-preview.ts";
 import { sleep } from "../../../../client/sleep.ts";
 import { formatAge } from "../../../../format/duration.ts";
+import type { NetworkView } from "../../../../model/network/network-views.ts";
 import { hasCode, ProblemError } from "../../../../model/problems/problem.ts";
 import { shortList } from "../../../../model/short-list.ts";
 import type { Reporter } from "../root-login.ts";
@@ -45,6 +46,10 @@ export class Fleet {
 
   read(): Promise<FleetViews> {
     return this.#retry(() => this.#readOnce());
+  }
+
+  network(): Promise<NetworkView> {
+    return this.#retry(() => this.#client.network("fleet"));
   }
 
   async setLabel(node: string, isSet: boolean): Promise<void> {

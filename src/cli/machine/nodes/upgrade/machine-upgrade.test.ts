@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import type { NodeNetworkView } from "../../../../model/network/network-views.ts";
 import type { FleetViews } from "../../../../client/queries/drain-preview.ts";
 import { formatProblem, reportsOf } from "../../../terminal/failure.ts";
 import type { Wait } from "./fleet.ts";
@@ -20,6 +21,7 @@ class Fake implements Machine {
   build = oldBuild;
   record: UpgradeRecord | undefined;
   fault: "start" | "health" | undefined;
+  network: readonly NodeNetworkView[] = [];
   interruptsAt = -1;
   #interruption = new AbortController();
 
@@ -79,6 +81,7 @@ class Fake implements Machine {
       reboots: true,
       isForced,
       ownBootId,
+      network: async () => ({ nodes: this.network, unreachable: [] }),
       resumed: [],
       signal,
     };
@@ -177,4 +180,25 @@ test("the last machine on a protocol is not rolled back, even if its peers have 
   expect(await fakeWith({ views: { ...lastMachine, nodes }, fault: "health" }).upgrade()).toContain(
     "n1 keeps",
   );
+});
+
+const missing = [{ reason: "wg is not installed" }];
+const off = [{ reason: "the agent runs with --encryption off" }];
+test.each<[string, boolean, Partial<NodeNetworkView>, Partial<NodeNetworkView>]>([
+  ["a machine without WireGuard", true, { plain: missing }, {}],
+  ["a blocked port", true, { plain: [{ peer: "n2", reason: "no reply over WireGuard yet" }] }, {}],
+  ["encryption off on one machine", true, { plain: off }, { plain: [{ peer: "n1", reason: "not in use" }] }],
+  ["encryption off on both machines", false, { plain: off }, { plain: off }],
+  ["only a path through NAT", false, { plain: missing }, { paths: [] }],
+  ["encrypted paths", false, {}, {}],
+])("the upgrade of a fleet with %s is refused: %p", async (_name, isRefused, ...views) => {
+  const machine = new Fake();
+  machine.views = { ...machine.views, nodes: machine.views.nodes.map((node) => ({ ...node, protocol: 6 })) };
+  machine.network = views.map((view, index) => ({
+    ...{ node: `n${index + 1}`, nodeName: `n${index + 1}`, block: "10.208.0.0/23", encryption: "none" },
+    ...{ mtuBytes: 1_450, problems: [], repairs: [], heldPorts: [], ...view },
+  }));
+  const result = await machine.upgrade();
+  expect(/install WireGuard.*--encryption off/.test(result), result).toBe(isRefused);
+  expect(machine.steps.length === 0).toBe(isRefused);
 });

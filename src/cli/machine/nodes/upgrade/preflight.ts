@@ -1,12 +1,16 @@
 /** The checks of all hosts, before `node upgrade` changes the first one. */
 import { CommandFailure, Interrupted } from "../../../../client/failures.ts";
 import type { FleetViews } from "../../../../client/queries/drain-preview.ts";
+import { oldestProtocol } from "../../../../model/fleet/protocol.ts";
+import { encryptionProtocol } from "../../../../model/network/encryption.ts";
+import type { NetworkView } from "../../../../model/network/network-views.ts";
 import { shortList } from "../../../../model/short-list.ts";
 import type { NodeView } from "../../../../model/views.ts";
 import { SeveralFailures } from "../../../terminal/failure.ts";
 import { upgradeLabel } from "./fleet.ts";
 import { isUp, quorumsAtRisk } from "./health.ts";
 import { runsBuild, type Inspection, type Machine } from "./machine.ts";
+import { refusePlainTraffic } from "./plain-traffic.ts";
 import { releaseProblem } from "./releases.ts";
 
 export interface PreflightOptions {
@@ -14,6 +18,7 @@ export interface PreflightOptions {
   readonly isForced: boolean;
   /** The boot ID of the client's computer. */
   readonly ownBootId: string;
+  readonly network: () => Promise<NetworkView>;
 }
 
 export interface CheckedMachine {
@@ -37,14 +42,19 @@ export async function checkMachines(
     checked.map(({ node }) => node.id),
   );
   const isResumed = checked.some(({ isUnfinished }) => isUnfinished);
-  await mapAll(checked, async ({ machine, found, node }) => {
+  const older = new Set(
+    fleet.nodes.flatMap(({ id, protocol = oldestProtocol }) => (protocol < encryptionProtocol ? id : [])),
+  );
+  const leavesOlder = await mapAll(checked, async ({ machine, found, node }) => {
     const build = await machine.stage();
     const problem = releaseProblem(fleet.nodes, node, build.version);
     if (problem !== undefined) throw new CommandFailure({ code: "unsupported", ...problem });
     // The unfinished machine may be the voter that is down. Each machine is checked again at its turn.
     if (!options.isForced && !isResumed && (options.reboots || !runsBuild(found, build)))
       refuseQuorumLoss(fleet, node);
+    return older.has(node.id) && !runsBuild(found, build);
   });
+  if (!isResumed && leavesOlder.includes(true)) refusePlainTraffic(await options.network(), older);
   return checked.toSorted((a, b) => Number(b.isUnfinished) - Number(a.isUnfinished));
 }
 

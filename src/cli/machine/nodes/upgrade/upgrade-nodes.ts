@@ -90,7 +90,11 @@ async function* upgradeAll(
       () => "none",
     );
   await print("checking the machines and the fleet");
-  const checked = await checkMachines(machines, await fleet.read(), { ...settings, ownBootId });
+  const checked = await checkMachines(machines, await fleet.read(), {
+    ...settings,
+    ownBootId,
+    network: () => fleet.network(),
+  });
   const measured = await fleet.measure();
   // The problems that an interrupted run has caused must not pass as old ones.
   const recorded = settings.isForced ? undefined : checked[0]?.found.record?.baseline;
