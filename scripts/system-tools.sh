@@ -307,6 +307,9 @@ install_tools_for_agents() {
   need apparmor_parser apparmor
   need catatonit catatonit
   need nft nftables
+  need wg wireguard-tools
+  # The test machine's kernel may lack WireGuard.
+  need wireguard-go wireguard-go
   need ip iproute2
   need sysctl procps
   need mount mount
@@ -399,9 +402,6 @@ install_tools_for_all() {
   [ -x /usr/bin/python3 ] || missing+=(python3)
   # musl resolves DNS names differently from glibc.
   need musl-gcc musl-tools
-  # The test machine's kernel may lack WireGuard.
-  need wg wireguard-tools
-  need wireguard-go wireguard-go
   # An HTTP proxy for the WebSocket transport. This package has the binary without the service.
   need tinyproxy tinyproxy-bin
   # The builder for `apply --build`.

@@ -24,7 +24,8 @@ export const muster: Driver = {
       const cli = [binary, "--data-dir", join(machine.disk, "data")];
       cluster.start(machine, [
         ...[binary, "up", ...cli.slice(1), "--name", machine.name, "--listen", `${machine.address}:7440`],
-        ...["--plain-http-registry", registry],
+        // The other orchestrators do not encrypt replica traffic either.
+        ...["--plain-http-registry", registry, "--encryption", "off"],
         ...(machine === first ? [] : ["--join", `${first.address}:7440`, "--invite", await invite()]),
       ]);
       await cluster.until(`${machine.name} has joined`, async () => (await nodes()).length === machine.index);

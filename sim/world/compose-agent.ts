@@ -237,6 +237,7 @@ export function composeAgent(world: SharedWorld, node: SimulatedNode, logger: Lo
       pid: node.index,
       failureTimeoutFactor: node.failureTimeoutFactor ?? world.options.failureTimeoutFactor,
       protocolVersions: node.protocolVersions,
+      isEncryptionOff: node.isEncryptionOff === true,
       ...omitUndefined({ replicaRange: node.replicaRange, policy: node.policy }),
       ...(node.neverRecovers !== true && omitUndefined({ recoverAfterMs: world.options.recoverAfterMs })),
     },

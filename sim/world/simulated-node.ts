@@ -86,6 +86,7 @@ export interface SimulatedNode {
   networks: readonly Ipv4Range[];
   /** The range from which the next agent allocates its address block. */
   replicaRange?: Ipv4Range;
+  isEncryptionOff?: boolean;
   /** The installed runtimes. If undefined at its start, the agent advertises none and tries any. */
   runtimes?: readonly RuntimeLabel[];
   /** The names of the usable CDI devices. The agent reads them only if `runtimes` is set. */

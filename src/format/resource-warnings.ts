@@ -75,7 +75,7 @@ export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceW
       return {
         brief: subject === undefined ? "no path" : `no path to ${subject}`,
         what: `replicas on ${nodeName} cannot reach those on ${subject ?? "any other machine"}`,
-        next: "install WireGuard on both machines and open its UDP port, 51820 by default; muster net shows the cause",
+        next: "muster net shows which UDP port to open, or where to install WireGuard",
       };
     case "unencrypted":
       return {

@@ -1,4 +1,4 @@
-/** Tests that enable encryption machine by machine, under load and with long-lived connections. */
+/** Tests that switch encryption machine by machine, with long-lived connections. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,6 +8,7 @@ import type { NetworkView } from "../../src/model/network/network-views.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
+import { buildRelease } from "./release-programs.ts";
 import { Requests } from "./requests.ts";
 
 const wireguard = ["wg", "wireguard-go"].filter((program) => Bun.which(program) === null);
@@ -22,21 +23,32 @@ while read -t 0.05; [ $? -gt 128 ]; do
   echo "$line" >&3; IFS= read -r -t 20 back <&3 && [ "$back" = "$line" ] || exit 1
 done; echo whole`;
 
+const wall = "table inet wall { chain in { type filter hook input priority 0; udp dport 51820 drop; }; }";
+
 describe.skipIf(missing.length > 0)("encryption", () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-e2e-encryption-"));
   const machines = ["n1", "n2", "n3"];
   let fleet: Fleet;
+  type Setting = "auto" | "on" | "off";
   /** Returns a wrapper that starts an agent with this encryption setting. */
-  const agentWith = (encryption: "on" | "off"): string => {
-    const path = join(directory, encryption);
-    writeFileSync(path, `#!/bin/sh\nMUSTER_ENCRYPTION=${encryption} exec ${binaryPath} "$@"\n`);
+  const agentWith = (encryption: Setting, program = binaryPath): string => {
+    const path = join(directory, `${encryption}-${program === binaryPath ? "new" : "old"}`);
+    writeFileSync(path, `#!/bin/sh\nMUSTER_ENCRYPTION=${encryption} exec ${program} "$@"\n`);
     chmodSync(path, 0o755);
     return path;
   };
-  const restart = async (machine: string, encryption: "on" | "off"): Promise<void> => {
+  const restart = async (machine: string, encryption: Setting): Promise<void> => {
     await fleet.lab("kill-agent", machine);
     await fleet.lab("start-agent", machine, "--program", agentWith(encryption));
   };
+  const untilWarned = (names: readonly string[]) =>
+    waitFor(`ps warns of ${names.join() || "no machine"}`, async () => {
+      const { out, errors } = await fleet.on("n1", "ps");
+      const warned = [...(out + errors).matchAll(/traffic from (n\d) .* is still unencrypted/g)].map(
+        ([, name = ""]) => name,
+      );
+      return warned.toSorted().join() === names.join() || notYet(out + errors);
+    });
   const untilNetwork = (what: string, isSo: (view: NetworkView) => boolean) =>
     waitFor(what, async () => {
       const view = await fleet.json<NetworkView>("n1", "net");
@@ -52,10 +64,12 @@ describe.skipIf(missing.length > 0)("encryption", () => {
   };
 
   beforeAll(async () => {
-    const off = agentWith("off");
+    const old = agentWith("off", await buildRelease());
     fleet = await Fleet.up("e2ecrypt", 3, {
-      programs: Object.fromEntries(machines.map((machine) => [machine, off])),
+      programs: Object.fromEntries(machines.map((machine) => [machine, old])),
     });
+    // The blocked port keeps the paths plain after the upgrade, also on a kernel with WireGuard.
+    for (const machine of machines) await fleet.lab("exec", machine, "--", "nft", wall);
     await fleet.text(
       "n1",
       "run",
@@ -75,7 +89,7 @@ describe.skipIf(missing.length > 0)("encryption", () => {
     rmSync(directory, { recursive: true });
   });
 
-  test("can be enabled machine by machine without losing traffic", async () => {
+  test("an upgraded fleet keeps its plain paths with a warning, and encrypts them without losing traffic", async () => {
     await untilNetwork("the machines are joined", ({ nodes }) =>
       nodes.every(({ block }) => block !== undefined),
     );
@@ -99,10 +113,16 @@ describe.skipIf(missing.length > 0)("encryption", () => {
       }),
     );
     const requests = new Requests(fleet, urls);
-    for (const machine of machines) await restart(machine, "on");
+    for (const machine of machines) await restart(machine, "auto");
+    await untilWarned(machines);
+    for (const machine of machines) {
+      await fleet.lab("exec", machine, "--", "nft", "delete table inet wall");
+      await restart(machine, "on");
+    }
     await untilNetwork("all traffic is encrypted", ({ nodes }) =>
       nodes.every(({ encryption }) => encryption === "wireguard"),
     );
+    await untilWarned([]);
     const { answered, failures } = await requests.end();
     expect(failures).toEqual([]);
     expect(answered).toBeGreaterThanOrEqual(100);
@@ -112,17 +132,21 @@ describe.skipIf(missing.length > 0)("encryption", () => {
     }
   });
 
-  test("a machine without encryption does not affect encryption between the others", async () => {
+  test("only the path between two machines with encryption off becomes plain", async () => {
+    const untilPlain = (expected: string) =>
+      untilNetwork(`the plain paths are ${expected}`, ({ nodes }) => {
+        const paths = nodes.flatMap(({ nodeName, plain = [] }) =>
+          plain.map(({ peer }) => `${nodeName}>${peer}`),
+        );
+        return (
+          paths.join() === expected &&
+          nodes.filter(({ roundTripMs }) => roundTripMs !== undefined).length === 2
+        );
+      });
     await restart("n3", "off");
-    await untilNetwork("only traffic to n3 is unencrypted", ({ nodes }) =>
-      nodes.every(({ nodeName, encryption, plain }) => {
-        if (nodeName === "n3") return encryption === "none";
-        return encryption === "partly" && plain?.map(({ peer }) => peer).join() === "n3";
-      }),
-    );
-    expect(await fleet.text("n1", "net")).toContain(
-      "n3: not encrypted: the agent runs with --encryption off\n",
-    );
+    await untilPlain("");
+    await restart("n2", "off");
+    await untilPlain("n2>n3,n3>n2");
     const address = await addressOf(2);
     for (const replica of [0, 1])
       await waitFor("the replica is reachable", async () => {

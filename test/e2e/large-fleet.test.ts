@@ -27,6 +27,7 @@ describe.skipIf(missing.length > 0)("the view size", () => {
     fleet
       .lab(
         ...["exec", machine, "--", "muster", "up", "--detach", "--config", "/dev/null", "--name", machine],
+        ...["--encryption", "off"],
         ...[
           "--data-dir",
           fleet.dataDirectory(machine),

@@ -226,14 +226,21 @@ describe.if(isRunnable && isLong)("machines behind NAT with random ports", () =>
   });
 
   test("a home without WireGuard is tainted, and net names the cause", async () => {
-    const program = join(fleet.directory, "unencrypted");
-    writeFileSync(program, `#!/bin/sh\nMUSTER_ENCRYPTION=off exec ${binaryPath} "$@"\n`, { mode: 0o755 });
+    const wg = Bun.which("wg") ?? "";
+    const program = join(fleet.directory, "without-wg");
+    writeFileSync(
+      program,
+      `#!/bin/sh\n[ ! -x ${wg} ] || mount --bind /dev/null ${wg}\nexec ${binaryPath} "$@"\n`,
+      { mode: 0o755 },
+    );
     await fleet.lab("kill-agent", "n4");
     await fleet.lab("start-agent", "n4", "--program", program);
+    // The WireGuard device outlives the agent, but not the machine.
+    await fleet.lab("kill", "n4");
+    await fleet.lab("start", "n4");
     await untilTaints("n4", ["no-overlay"]);
-    expect(await fleet.text("n1", "net")).toContain(
-      "needs WireGuard, but the agent runs with --encryption off",
-    );
+    expect(await fleet.text("n1", "net")).toContain("needs WireGuard, but wg is not installed");
+    await fleet.lab("exec", "n4", "--", "umount", wg);
     await fleet.lab("kill-agent", "n4");
     await fleet.lab("start-agent", "n4", "--program", binaryPath);
     await untilTaints("n4", []);

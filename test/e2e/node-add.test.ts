@@ -288,10 +288,14 @@ describe.skipIf(isSkipped)("node add", () => {
       await fleet.untilDead("n1", "n3");
       await fleet.text("n1", "node", "forget", "n3", "--yes");
       await sh("n3", "/usr/local/bin/muster down --forget");
-      const flags = ["--binary", binaryPath, "--", "--name", "pi", "--encryption=off"];
+      const block =
+        "table ip block { chain udp_out { type filter hook forward priority -1; ip protocol udp drop; }; }";
+      await fleet.lab("exec", "r3", "--", "nft", block);
+      const flags = ["--binary", binaryPath, "--", "--name", "pi"];
       expect((await laptop.runFromSource("node", "add", "root@n3", ...flags)).errors).toContain(
         "taint no-overlay",
       );
+      await fleet.lab("exec", "r3", "--", "nft", "delete table ip block");
       await fleet.lab("kill-agent", "n3");
       expect(await add("root@n3")).toMatch(/^pi \S+ was already a member/);
     },

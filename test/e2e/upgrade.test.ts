@@ -13,7 +13,7 @@ import type { DeploymentView, StatusView } from "../../src/model/views.ts";
 import { innerPid } from "../../src/lab/processes.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
-import { Fleet, registryHost } from "./fleet.ts";
+import { Fleet } from "./fleet.ts";
 import { buildRelease, missingRelease } from "./release-programs.ts";
 import { Requests } from "./requests.ts";
 import { Writes } from "./steady-writes.ts";
@@ -436,39 +436,21 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await fleet.untilVersion(second, baseRelease.version);
     });
 
-    test("a machine of the base release that joins late gets replicas and votes", async () => {
+    test("refuses a new machine of the base release once all members are upgraded", async () => {
       await fleet.text(second, "down");
       await rm(fleet.dataDirectory(second), { recursive: true });
       await install(second, release);
       const { token } = await fleet.json<{ token: string }>(first, "invite");
-      const addressOf = new Map((await fleet.status()).map(({ name, address }) => [name, `${address}:7440`]));
-      await fleet.lab(
-        ...["exec", second, "--", "muster", "up", "--detach", "--config", "/dev/null", "--name", second],
-        ...["--data-dir", fleet.dataDirectory(second), "--cgroup-parent", `/muster-${fleet.name}/${second}`],
-        ...["--listen", addressOf.get(second) ?? "", "--plain-http-registry", registryHost],
-        ...["--join", addressOf.get(first) ?? "", "--invite", token],
+      const up = ["muster", "up", "--detach", "--config", "/dev/null", "--invite", token];
+      const data = ["--data-dir", fleet.dataDirectory(second)];
+      expect(await fleet.lab("exec", second, "--", ...up, ...data).catch(String)).toContain(
+        "upgrade this machine",
       );
-      await fleet.untilAllAlive();
-      const pinned = { place: { on: [`node=${second}`] } };
-      expect(await apply(binaryPath, first, "pinned", pinned)).toMatchObject({ code: 0 });
-      expect(fleet.containers("pinned").map(({ machine }) => machine)).toEqual([second, second]);
-      await waitFor(`${second} votes`, async () => {
-        const { members } = await fleet.cohort(first, "turned");
-        return (
-          members.some(({ name, roles }) => name === second && roles.includes("voter")) ||
-          notYet(JSON.stringify(members))
-        );
-      });
     });
   });
 
-  test.each([
-    ...(isLong ? [["the base release joins a fleet of this version", false] as const] : []),
-    ["this version joins a fleet of the base release", true] as const,
-  ])("%s", async (_name, isOldFirst) => {
-    const fleet = await Fleet.up("upjn", 2, {
-      programs: { [isOldFirst ? "n1" : "n2"]: release },
-    });
+  test("this version joins a fleet of the base release", async () => {
+    const fleet = await Fleet.up("upjn", 2, { programs: { n1: release } });
     try {
       for (const [program, machine] of [
         [release, "n1"],

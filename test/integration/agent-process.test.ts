@@ -18,7 +18,12 @@ import { musterCommand } from "./muster-command.ts";
 const isAble = canRun("the agent process", ["runc", "conmon", "ip", "nft", "curl"]);
 
 const directory = mkdtempSync(join(tmpdir(), "muster-agent-"));
-const environment = { ...process.env, MUSTER_CONFIG: "/dev/null", MUSTER_PEOPLE_DIR: "off" };
+const environment = {
+  ...process.env,
+  MUSTER_CONFIG: "/dev/null",
+  MUSTER_PEOPLE_DIR: "off",
+  MUSTER_ENCRYPTION: "off",
+};
 
 interface Running {
   readonly process: Bun.Subprocess<"ignore", "pipe", "pipe">;

@@ -32,7 +32,8 @@ export async function installPackage(
   await system.ssh(`dpkg -i ${await system.upload(file)}`);
   await system.ssh(
     "install -d -m 700 /etc/muster; cat >/etc/muster/muster.yaml",
-    JSON.stringify({ ...registries, ...settings }),
+    // The systems share the host's kernel, which may lack WireGuard.
+    JSON.stringify({ ...registries, encryption: "off", ...settings }),
   );
 }
 
