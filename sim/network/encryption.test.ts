@@ -2,7 +2,9 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import * as v from "valibot";
 import { defined } from "../../src/model/assert.ts";
+import { runtimeBitsOf } from "../../src/model/runtimes/advertised.ts";
 import { warningKey } from "../../src/model/usage/warnings.ts";
+import { cachedMemberSchema } from "../../src/node/fleet/membership/member-cache.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { outageMs } from "../../src/node/network/nat/overlay-taint.ts";
 import { decodeAs, encode } from "../../src/wire/encoding/codec.ts";
@@ -50,7 +52,7 @@ async function restart(
   await world.run(10_000);
 }
 
-/** Restarts the nodes together, each with a block record as protocol version 6 wrote it. */
+/** Restarts the nodes together, with their records as protocol version 6 wrote them. */
 async function upgrade(indexes: readonly number[]): Promise<void> {
   for (const node of indexes.map((index) => world.node(index))) {
     world.killAgent(node);
@@ -59,9 +61,12 @@ async function upgrade(indexes: readonly number[]): Promise<void> {
       "block",
       encode(decodeAs(v.object({ block: v.number() }), defined(table.get("block"), "a block"))),
     );
+    const members = defined(node.disk.records.get("members"), "the cached members");
+    for (const [id, bytes] of members) {
+      const member = decodeAs(cachedMemberSchema, bytes);
+      members.set(id, encode({ ...member, meta: { ...member.meta, runtimeBits: runtimeBitsOf(["runc"]) } }));
+    }
   }
-  // The cached records of the other nodes must have the old mode too.
-  for (const index of indexes) world.node(index).disk.records.get("members")?.clear();
   for (const index of indexes) void world.startAgent(world.node(index));
   await world.run(20_000);
 }
@@ -111,6 +116,15 @@ test("an upgraded node requires encryption once all its paths have it, but not w
   await world.run(5_000);
   expect(all.map((index) => world.node(index).agent?.allowsPlainTraffic)).toEqual([false, false, false]);
   expect([plainPaths(), reported()]).toEqual([[], []]);
+});
+
+test("an older node that has not gossiped its runtimes does not end an upgraded node's plain paths", async () => {
+  await upgrade(all);
+  await restart(3, (node) => {
+    node.protocolVersions = [6, 6];
+    delete node.runtimes;
+  });
+  expect(plainPaths()).toHaveLength(6);
 });
 
 test("a blocked path is a warning, and only a node that alone has no path is tainted", async () => {

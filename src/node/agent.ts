@@ -113,6 +113,8 @@ export class Agent implements NodeApi {
     await modules.loadedImages.record.start();
     modules.standbyCopies.watch();
     this.images.start();
+    // The first record with a block must have `runtimeBits`, which also carry the encryption mode.
+    modules.runtimes.refresh();
     await modules.network?.start();
     await modules.registeredVolumes.identities.start();
     await modules.restoreRecovery.start();
@@ -124,7 +126,6 @@ export class Agent implements NodeApi {
     await modules.cohortMembers.load();
     await modules.condition.start();
     await modules.promiseTable.outages.start();
-    modules.runtimes.refresh();
     await modules.resourceMonitor.start();
     await modules.ports.witnessList.load();
     await modules.ports.offNodes.load();

@@ -13,7 +13,11 @@ export type EncryptionMode = "on" | "off" | "inherited";
 /** The mode uses spare bits of `runtimeBits`, because an older node would drop a new field from the records that it relays. */
 export const encryptionBits = { on: 1 << 13, off: 1 << 14, inherited: 0 } as const;
 
-export function encryptionModeOf({ runtimeBits = encryptionBits.on }: MemberMeta): EncryptionMode {
+export function encryptionModeOf({
+  runtimeBits = encryptionBits.on,
+  protocolVersions,
+}: MemberMeta): EncryptionMode {
+  if (protocolVersions[1] < encryptionProtocol) return "inherited";
   if ((runtimeBits & encryptionBits.on) !== 0) return "on";
   return (runtimeBits & encryptionBits.off) === 0 ? "inherited" : "off";
 }
