@@ -457,6 +457,7 @@ export class Network {
     const { clock, overlay, membership, warningsChanged } = this.#ports;
     await this.nat.observe();
     if (clock.now() < this.paths.deadline) return;
+    this.paths.deadline = Infinity;
     const { paths = [] } = await overlay.view();
     if (this.#own.recordPaths(paths, this.#peers.modes)) this.#resyncPeers();
     // A member at the edge of a partial view may not have this node in its own view.
@@ -497,6 +498,7 @@ export class Network {
     const { clock, membership, namespaces, gossip, discovery } = this.#ports;
     const { id } = this.#options;
     this.#isFleetDirty = false;
+    this.paths.deadline = clock.now();
     const members = discovery.sample().map((member): MemberRecord => withEffectiveStatus(member, id));
     // `isSettled` is false until this node has contacted its fleet or has stopped waiting for contact. While
     // it is false, the list of the fleet's members is incomplete.
@@ -565,7 +567,6 @@ export class Network {
     }
     await overlay.setPeers(peers, this.#otherBlocks);
     this.#syncedPeers = peers;
-    this.paths.deadline = this.#ports.clock.now();
   }
 
   #deadline(): Instant {

@@ -14,7 +14,7 @@ export class PathMonitor {
   warnings: readonly ResourceWarning[] = [];
   /** True if this node has no working path, while another node has one. */
   isIsolated = false;
-  /** The time at which to call `observe`. The owner moves it forward when the peers or paths change. */
+  /** The time at which to call `observe`. The owner clears it before a call, and sets it when peers or paths change. */
   deadline: Instant = Infinity;
   #silentSince = new Map<NodeId, Instant>();
 
@@ -33,7 +33,7 @@ export class PathMonitor {
       ({ id, status }) => status === "alive" && (probed.has(id) || probed.size === 0),
     );
     this.#silentSince = new Map(silent.map(({ id }) => [id, this.#silentSince.get(id) ?? now]));
-    this.deadline = waiting.length === 0 ? Infinity : now + pollMs;
+    if (waiting.length > 0) this.deadline = Math.min(this.deadline, now + pollMs);
     const silentFor = (ms: number): readonly MemberRecord[] =>
       silent.filter(({ id }) => now - (this.#silentSince.get(id) ?? now) >= ms);
     // A node without any path says so early. The others then neither repeat the warning, nor taint themselves.
