@@ -107,7 +107,8 @@ export interface Transport {
   close(): Promise<void>;
 }
 
-export const datagramBytesMax = 1_200;
+/** With its seal and the IPv6 and UDP headers, a datagram fits an MTU of 1280. */
+export const datagramBytesMax = 1_173;
 /** Maximum payload size of a post, a request, a response or a stream chunk. */
 export const frameBytesMax = 16 * 1024 * 1024;
 

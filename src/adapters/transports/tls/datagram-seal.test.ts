@@ -8,12 +8,12 @@ const sealer = (bootMs: number): DatagramSealer => new DatagramSealer({ sender, 
 const opener = (): DatagramOpener => new DatagramOpener({ fleetKey });
 const payload = new Uint8Array([1, 2, 3]);
 
-test("a sealed datagram opens to its payload, and the largest fits in an Ethernet frame", () => {
+test("a sealed datagram opens to its payload, and the largest fits an MTU of 1280", () => {
   const sealed = sealer(1_000).seal("knock", payload);
   expect(opener().open(sealed, 0)).toEqual({ sender, kind: "knock", payload });
   expect(sealed.byteLength).toBe(payload.byteLength + sealBytes);
-  // IPv6 and UDP headers take 48 of 1,500 bytes.
-  expect(sealBytes + datagramBytesMax).toBeLessThanOrEqual(1_452);
+  // IPv6 and UDP headers take 48 of 1,280 bytes.
+  expect(sealBytes + datagramBytesMax).toBeLessThanOrEqual(1_232);
 });
 
 const nonceOf = (from: DatagramSealer): bigint =>
