@@ -25,8 +25,10 @@ import {
   deleteRoute,
   heldAddresses,
   addIfMissing,
+  isOurs,
   listedKey,
   listRoutes,
+  parseRoute,
   replaceRoute,
   routeKey,
   tableLocal,
@@ -62,8 +64,8 @@ export interface EndpointWiringPorts {
 export class EndpointWiring {
   readonly #ports: EndpointWiringPorts;
   readonly #key: string;
-  /** Cache of the address that was added to each running replica, by endpoint. */
-  readonly #added = new Map<string, string>();
+  /** Cache of the address and the MTU that `#update` last gave each running replica, by endpoint. */
+  readonly #updated = new Map<string, string>();
 
   constructor(ports: EndpointWiringPorts, options: { readonly key: string }) {
     this.#ports = ports;
@@ -135,7 +137,7 @@ export class EndpointWiring {
    */
   unroute(record: EndpointRecord): void {
     const { veth, machine } = this.#ports;
-    this.#added.delete(record.id);
+    this.#updated.delete(record.id);
     if (veth.exists) for (const route of veth.routesTo(record)) deleteRoute(machine, route);
   }
 
@@ -149,7 +151,7 @@ export class EndpointWiring {
     const inside = keysOf(this.#fabric);
     const repairs = existing.flatMap((record) => {
       const change = this.#repairLink(record, mtuBytes, inside);
-      this.#addFleetAddress(record);
+      this.#update(record, mtuBytes);
       return change === undefined ? [] : [`${change} of ${record.owner} was gone`];
     });
     const routes = [...existing.flatMap((record) => veth.routesTo(record)), ...veth.routesToFleet()];
@@ -188,17 +190,31 @@ export class EndpointWiring {
   /**
    * Adds `fleetIpv4` to a replica that started before its node had an address block. New connections use
    * `fleetIpv4` as their source. The replica also keeps its original address.
+   *
+   * Also fits the default routes to `mtuBytes`, so that the replica fragments its first large datagram. The link
+   * keeps its MTU, because a sandbox has copied that value, and its larger packets would be dropped silently.
    */
-  #addFleetAddress({ id, ipv4, fleetIpv4, networkNamespace }: EndpointRecord): void {
-    if (fleetIpv4 === undefined || fleetIpv4 === ipv4 || this.#added.get(id) === fleetIpv4) return;
+  #update({ id, ipv4, fleetIpv4 = ipv4, networkNamespace }: EndpointRecord, mtuBytes: number): void {
+    if (this.#updated.get(id) === `${fleetIpv4} ${mtuBytes}`) return;
     const { libc, namespaces } = this.#ports;
     const replica = namespaces.within(networkNamespace, () => new NetlinkSocket(libc));
     try {
-      const { index: link } = defined(replica.link(linkInside), "a replica's link");
-      addIfMissing(() => addAddress(replica, { address: `${fleetIpv4}/32`, link }));
-      replaceRoute(replica, { to: `${replicaGateway.ipv4}/32`, link, source: fleetIpv4 });
-      replaceRoute(replica, { to: "0.0.0.0/0", link, via: replicaGateway.ipv4, source: fleetIpv4 });
-      this.#added.set(id, fleetIpv4);
+      const { index: link = 0, mtuBytes: linkBytes = 0 } = replica.link(linkInside) ?? {};
+      if (fleetIpv4 !== ipv4) {
+        addIfMissing(() => addAddress(replica, { address: `${fleetIpv4}/32`, link }));
+        replaceRoute(replica, { to: `${replicaGateway.ipv4}/32`, link, source: fleetIpv4 });
+        replaceRoute(replica, { to: "0.0.0.0/0", link, via: replicaGateway.ipv4, source: fleetIpv4 });
+      }
+      const limit = mtuBytes < linkBytes ? mtuBytes : undefined;
+      const routes = [...listRoutes(replica, 4, link), ...listRoutes(replica, 6, link)].filter(isOurs);
+      for (const route of routes.map(parseRoute))
+        if (route?.to.endsWith("/0") === true && route.mtuBytes !== limit)
+          replaceRoute(replica, {
+            ...route,
+            mtuBytes: limit,
+            ...(route.to !== "::/0" && { source: fleetIpv4 }),
+          });
+      this.#updated.set(id, `${fleetIpv4} ${mtuBytes}`);
     } finally {
       replica.close();
     }
