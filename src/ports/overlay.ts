@@ -56,6 +56,8 @@ export interface OverlayPeer {
   readonly relays?: readonly NodeId[];
   /** If both ends are outbound-only, the endpoints to try for a direct path, best first. */
   readonly endpoints?: readonly UdpEndpoint[];
+  /** True if the peer lacks protocol version 7, and so drops the packets of the fragmenting VXLAN device. */
+  readonly isOlder?: boolean;
 }
 
 export function isOutboundOnly({ nat }: Pick<OverlayPeer, "nat">): boolean {

@@ -10,7 +10,10 @@ import { openNetwork, quiet } from "./fabric-rig.ts";
 const [key = "", statePath = "", encryption = "auto"] = process.argv.slice(2);
 const log = { ...quiet, error: console.error, warn: console.error };
 const options = { ...hostFabricDefaults, key, statePath, closedPorts: [7440], resolverPath: "/dev/null" };
-const { fabric, overlay } = openNetwork(options, { log, encryption: encryption === "on" ? "on" : "auto" });
+const { fabric, overlay } = openNetwork(options, {
+  log,
+  encryption: encryption === "on" || encryption === "off" ? encryption : "auto",
+});
 
 for await (const line of createInterface({ input: process.stdin })) {
   const request: { on: "fabric" | "holds" | "overlay"; call: string; with: readonly unknown[] } =

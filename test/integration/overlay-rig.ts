@@ -134,7 +134,7 @@ export class OverlayRig {
   /** The external client's namespace, on the same switch. */
   outside = "";
 
-  static async make(encryption: "auto" | "on" = "auto"): Promise<OverlayRig> {
+  static async make(encryption: "auto" | "on" | "off" = "auto"): Promise<OverlayRig> {
     const rig = new OverlayRig();
     const switchNamespace = await rig.#add("sw");
     await run(

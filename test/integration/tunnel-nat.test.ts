@@ -185,13 +185,9 @@ describe.if(canRun("the tunnel through NAT", [...networkPrograms, "wg", "wiregua
       },
     );
 
-    for (const [lineBytes, leftBytes] of [
-      [1_400, 1_258],
-      [1_360, 1_226],
-      [1_280, 1_146],
-    ] as const)
+    for (const lineBytes of [1_400, 1_360, 1_280])
       test.if(isLong)(
-        `TCP and IPv4 pass after a home's MTU shrinks to ${lineBytes}, and both ends report it`,
+        `TCP and full-size packets pass after a home's MTU shrinks to ${lineBytes}`,
         async () => {
           await start(([, a, b]) => Promise.all([addRouter(a), addRouter(b)]));
           const [relay, a, b] = rig.nodes;
@@ -213,17 +209,20 @@ describe.if(canRun("the tunnel through NAT", [...networkPrograms, "wg", "wiregua
                 inside(from.inside, "busybox", "nc", "-w", "120", address, "80").catch(() => undefined);
               expect(await waitFor(`${address} responds`, read)).toHaveLength(100_000);
             }
-          const untilProblems = (text: string, count: number) =>
-            waitFor(`${count} problems are reported`, async () => {
+          const untilFragmented = (count: number) =>
+            waitFor(`${count} paths are fragmented`, async () => {
               for (const tunnel of tunnels.values()) await tunnel.repair();
-              const problems = rig.nodes.flatMap((node) => tunnelOf(node).state().problems);
-              return problems.filter((one) => one.includes(text)).length === count;
+              const routes = await Promise.all(rig.nodes.map(({ fabric }) => inside(fabric, "ip", "route")));
+              return routes.join().split("dev vxf").length - 1 === count;
             });
-          await untilProblems(`leaves ${leftBytes} bytes`, pairs.length);
-          for (const [from, to] of pairs) await waitFor("a large packet passes", () => ping(from, to, 1));
+          await untilFragmented(pairs.length);
+          for (const [from, { replica }] of pairs)
+            for (const address of [replica.ipv4, replica.ipv6])
+              await inside(from.inside, "busybox", "ping", "-c1", "-s1380", "-W120", address);
           for (const tunnel of tunnels.values()) expect(await tunnel.repair()).toEqual([]);
+          expect(rig.nodes.flatMap((node) => tunnelOf(node).state().problems)).toEqual([]);
           await ip(rig.kernel, "link set p2 mtu 1500");
-          await untilProblems("the path", 0);
+          await untilFragmented(0);
         },
       );
 

@@ -125,13 +125,13 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("the tunnel's
   });
 
   test("a link with too small an MTU is reported, and other links still work", async () => {
-    await setUp(6);
+    await setUp(4);
     const [first, second, third] = rig.nodes;
-    await ip(second.machine, "link set eth0 mtu 1340");
+    await ip(second.machine, "link set eth0 mtu 1279");
     await rig.connect();
     const { problems } = second.tunnel.state();
     expect(problems).toContain(
-      "the path to node-1 (fd77::1) has an MTU of 1340 bytes, but the network between machines needs 1350",
+      "the path to node-1 (10.77.0.1) has an MTU of 1279 bytes: raise it to at least 1280, or advertise an address on another link",
     );
     await fetchFrom(first, third);
   });

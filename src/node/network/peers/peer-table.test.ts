@@ -48,6 +48,7 @@ test("peers are the alive and suspect members that have a block", () => {
     address: "10.0.0.1",
     otherAddresses: [],
     block: "10.208.4.0/23",
+    isOlder: true,
   });
   expect(table.claims.map(({ block, isPresent }) => [block, isPresent])).toEqual([
     [2, true],

@@ -7,6 +7,7 @@ import { machineHosts } from "../../../model/fleet/websocket-address.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import { encryptionModeOf, type EncryptionMode } from "../../../model/network/encryption.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { OverlayPeer } from "../../../ports/overlay.ts";
 import type { Address } from "../../../ports/transport.ts";
 import type { OtherClaim } from "../blocks/block-claim.ts";
@@ -124,7 +125,8 @@ export class PeerTable {
       if (owners.get(block) !== id) continue;
       const key = this.#places.get(id)?.key;
       const peer = { node: id, name, address, otherAddresses, block, ...natOf(isOutboundOnly, meta.relays) };
-      reached.set(id, key === undefined ? peer : { ...peer, key });
+      const isOlder = meta.protocolVersions[1] < 7 || undefined;
+      reached.set(id, { ...peer, ...omitUndefined({ key, isOlder }) });
     }
     this.#ports.hosts.keep(hostNames);
     return reached;
@@ -169,7 +171,7 @@ export function hostOf(address: Address): string {
 function isSame(a: OverlayPeer | undefined, b: OverlayPeer): boolean {
   if (a === undefined || a.address !== b.address || a.block !== b.block || a.name !== b.name) return false;
   if (a.key !== b.key || a.nat !== b.nat || a.relays?.join() !== b.relays?.join()) return false;
-  return a.otherAddresses?.join() === b.otherAddresses?.join();
+  return a.isOlder === b.isOlder && a.otherAddresses?.join() === b.otherAddresses?.join();
 }
 
 /** Returns a text that changes whenever one of the member's network-related fields changes. */
@@ -184,6 +186,7 @@ export function networkFingerprint({ name, addresses, meta }: MemberRecord): str
     wireguard,
     condition,
     relays,
+    meta.protocolVersions,
     encryptionModeOf(meta),
   ]);
 }

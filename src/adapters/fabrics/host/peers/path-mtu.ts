@@ -4,15 +4,15 @@ import { isOutboundOnly, type OverlayPeer, type OverlayPlace } from "../../../..
 import type { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import { PeerEcho, smallestBytes, type Echo, type PeerEchoPorts } from "./peer-echo.ts";
 import { addressBytes, familyOf, isWithin, securedAddress } from "../tunnel/tunnel-entries.ts";
-import { overheadBytes, pathTo, securedBytes } from "../tunnel/underlay.ts";
+import { fragmentBytes, overheadBytes, pathTo, securedBytes } from "../tunnel/underlay.ts";
 
 /**
  * Minimum MTU for IPv6 (RFC 8200, section 5). The kernel removes the IPv6 addresses of a link with a smaller
  * MTU.
  */
 export const mtuMinBytes = 1_280;
-/** The search for a path MTU ends at the MTU that is left on a line of `mtuMinBytes`. */
-const searchMinBytes = mtuMinBytes - overheadBytes[6] - securedBytes[6];
+/** The MTU for ordinary Ethernet links, used unless the path to a peer sets a limit. */
+export const defaultMtuBytes = 1_430;
 const mtuMaxBytes = 65_535 - overheadBytes[6];
 /** Number of packet sizes probed per round on a path that drops large packets. */
 const triesAtOnce = 16;
@@ -24,10 +24,14 @@ export interface PeerPathsPorts extends PeerEchoPorts {
 
 /**
  * The MTU inside the tunnel, or the reason why the peer is unusable. `mtuBytes` is undefined while the host
- * has no route to the peer.
+ * has no route to the peer. `isSmall` is true if the host's route needs the fragmenting device.
  */
 export type PathCheck =
-  | { readonly mtuBytes: number | undefined; readonly source?: string | undefined }
+  | {
+      readonly mtuBytes: number | undefined;
+      readonly source?: string | undefined;
+      readonly isSmall?: boolean;
+    }
   | { readonly problem: string };
 
 export class PeerPaths {
@@ -63,17 +67,16 @@ export class PeerPaths {
     if (path === undefined) return { mtuBytes: undefined };
     if (path.isLocal) return { problem: `${name} advertises ${address}, which is this machine` };
     if (peer.nat !== undefined) return { mtuBytes: mtuMinBytes, source: path.source };
-    const family = familyOf(bytes);
-    const overhead = overheadBytes[family];
-    if (path.mtuBytes - overhead < mtuMinBytes)
+    if (path.mtuBytes < mtuMinBytes)
       return {
-        problem: `the path to ${name} (${address}) has an MTU of ${path.mtuBytes} bytes, but the network between machines needs ${mtuMinBytes + overhead}`,
+        problem: `the path to ${name} (${address}) has an MTU of ${path.mtuBytes} bytes: raise it to at least ${mtuMinBytes}, or advertise an address on another link`,
       };
-    // With WireGuard, the overhead is VXLAN over IPv6 plus WireGuard's own header. The MTU never drops below
-    // the IPv6 minimum, so on a small path the WireGuard packets are fragmented.
-    const totalOverhead = peer.key === undefined ? overhead : overheadBytes[6] + securedBytes[family];
-    const mtuBytes = Math.max(mtuMinBytes, Math.min(path.mtuBytes - totalOverhead, mtuMaxBytes));
-    return { mtuBytes, source: path.source };
+    const family = familyOf(bytes);
+    // With WireGuard, the overhead is VXLAN over IPv6 plus WireGuard's own header.
+    const overhead = peer.key === undefined ? overheadBytes[family] : overheadBytes[6] + securedBytes[family];
+    const leftBytes = Math.min(path.mtuBytes - overhead, mtuMaxBytes);
+    const isSmall = leftBytes < mtuMinBytes && peer.isOlder !== true;
+    return { mtuBytes: Math.max(leftBytes, mtuMinBytes), source: path.source, isSmall };
   }
 
   /**
@@ -171,12 +174,12 @@ export class PeerPaths {
     // Repeat the extremes first, because loss or delay may have caused the failure. A full queue delays the
     // last request most.
     const [least, small] = [
-      { ...lost, bytes: searchMinBytes },
+      { ...lost, bytes: fragmentBytes },
       { ...lost, bytes: smallestBytes },
     ];
     const first = await echo.exchange([lost, { ...lost }, least, { ...least }, small]);
     let passes = Math.max(...first.keys().map(({ bytes }) => bytes));
-    if (passes < searchMinBytes) return first.has(small) ? 0 : undefined;
+    if (passes < fragmentBytes) return first.has(small) ? 0 : undefined;
     let fails = lost.bytes;
     while (fails - passes > 1) {
       const step = Math.max(1, Math.ceil((fails - passes) / triesAtOnce));

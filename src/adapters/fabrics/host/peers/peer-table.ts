@@ -10,7 +10,7 @@ import {
 } from "../../../../ports/overlay.ts";
 import { atNextAddress, formatPeer } from "./peer-address.ts";
 import { echoTimeoutMs } from "./peer-echo.ts";
-import { mtuMinBytes, type PathCheck, type PeerPaths } from "./path-mtu.ts";
+import { defaultMtuBytes, mtuMinBytes, type PathCheck, type PeerPaths } from "./path-mtu.ts";
 import { parseAdvertisedKey } from "../wireguard/wireguard-key.ts";
 import { defaultWireguardPort } from "../wireguard/wireguard-port.ts";
 import { addressBytes, macOf, type ReachedPeer } from "../tunnel/tunnel-entries.ts";
@@ -119,10 +119,13 @@ export class PeerTable {
   reached(node: NodeId): ReachedPeer | undefined {
     const known = this.#peers.get(node);
     if (known === undefined || "problem" in known.path) return undefined;
+    const ipv4MtuBytes = belowMinimum(known.pathMtuBytes);
     return {
       ...known.peer,
       isSecured: known.isSecured,
-      ipv4MtuBytes: belowMinimum(known.pathMtuBytes),
+      ipv4MtuBytes,
+      isFragmented:
+        known.path.isSmall === true || (ipv4MtuBytes !== undefined && known.peer.isOlder !== true),
     };
   }
 
@@ -306,15 +309,17 @@ export class PeerTable {
     if (hasChanged) this.#pathsChanged();
   }
 
-  /** Returns the largest MTU that works for all peers. */
+  /** Returns the largest MTU that works for all peers. A small link sets no limit, because any packet passes it. */
   mtuBytes(): number | undefined {
     let least: number | undefined;
     for (const { path, pathMtuBytes } of this.#peers.values()) {
-      if ("problem" in path) continue;
+      if ("problem" in path || path.isSmall === true) continue;
       for (const bytes of [path.mtuBytes, pathMtuBytes])
         if (bytes !== undefined && bytes > 0) least = Math.max(mtuMinBytes, Math.min(bytes, least ?? bytes));
     }
-    return least;
+    return (
+      least ?? (this.#peers.values().some(({ path }) => "isSmall" in path) ? defaultMtuBytes : undefined)
+    );
   }
 
   /** Returns human-readable descriptions of path problems. */
@@ -346,6 +351,7 @@ function isSame(one: OverlayPeer | undefined, other: OverlayPeer): boolean {
     one.key === other.key &&
     one.nat === other.nat &&
     one.needsEncryption === other.needsEncryption &&
+    one.isOlder === other.isOlder &&
     String(one.otherAddresses) === String(other.otherAddresses)
   );
 }
@@ -363,8 +369,8 @@ function problemOf({ peer, path, pathMtuBytes }: KnownPeer): string | undefined 
   if ("problem" in path) return path.problem;
   if (path.mtuBytes === undefined) return `this machine has no route to ${who}`;
   if (pathMtuBytes === 0) return `the path to ${who} drops packets of normal size: only small ones arrive`;
-  if (belowMinimum(pathMtuBytes) === undefined) return undefined;
-  return `the path to ${who} has a small MTU, which leaves ${pathMtuBytes} bytes for a replica's packet: TCP and IPv4 adapt, but larger UDP packets over IPv6 are lost`;
+  if (belowMinimum(pathMtuBytes) === undefined || peer.isOlder !== true) return undefined;
+  return `the path to ${who} has a small MTU, which leaves ${pathMtuBytes} bytes for a replica's packet: larger UDP packets over IPv6 are lost until you upgrade ${peer.name}`;
 }
 
 function belowMinimum(mtuBytes: number | undefined): number | undefined {

@@ -7,9 +7,9 @@ import { tableMain, type Address, type Route, type RoutingRule } from "../../../
 
 /**
  * The VXLAN devices: one for each underlay address family, because a device supports only one, and one for
- * traffic over WireGuard.
+ * traffic over WireGuard. `fragmenting` runs over IPv4 inside one of the others, on a path with a small MTU.
  */
-export const tunnelLinks = { 4: "vx4", 6: "vx6", secured: "vxw" } as const;
+export const tunnelLinks = { 4: "vx4", 6: "vx6", secured: "vxw", fragmenting: "vxf" } as const;
 export type TunnelLink = string;
 
 /** Entries refer to links by name, because a recreated device gets a new index. */

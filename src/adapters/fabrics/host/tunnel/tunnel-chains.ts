@@ -6,7 +6,7 @@ import { nodeAddress } from "../../../../model/network/address.ts";
 import type { OverlayPlace } from "../../../../ports/overlay.ts";
 import { senderMark } from "../rules/sender-mark.ts";
 import { tunnelLinks } from "./kernel-entry.ts";
-import { machineIpv4, vniOf } from "./tunnel-entries.ts";
+import { fabricIpv4, machineIpv4, vniOf } from "./tunnel-entries.ts";
 
 /** Maps a node's tunnel MAC address to the mark for connections from that node. */
 export const entrySet = "tunnel_entry";
@@ -19,13 +19,16 @@ export const memberSets = { 4: "tunnel_members4", 6: "tunnel_members6" } as cons
 const links = `{ ${Object.values(tunnelLinks)
   .map((name) => `"${name}"`)
   .join(", ")} }`;
+const syn = "tcp flags & (syn | rst) == syn";
 
 /**
  * Limits TCP segments while the tunnel has the minimum MTU of 1280, as it does with NAT. With all headers, a
  * segment then fits a line that itself carries only 1280 bytes. The limit does not wait for a measurement,
  * because an open connection could not follow one. `rt mtu` is the route's MTU without the IP and TCP headers.
  */
-const smallSegments = "tcp flags & (syn | rst) == syn rt mtu { 1220, 1240 } tcp option maxseg size set 1070";
+const smallSegments = `${syn} rt mtu { 1220, 1240 } tcp option maxseg size set 1070`;
+/** Leaves room for the fragmenting device's headers too, so that TCP needs no fragments. */
+const wrappedSegments = "tcp option maxseg size set 1020";
 
 export interface TunnelTableOptions {
   readonly table: string;
@@ -49,9 +52,10 @@ export function fabricTunnelTable(options: TunnelTableOptions): string {
       `set inet ${table} ${blockSet} { type ipv4_addr; }`,
     ],
     [
-      // In the fabric, VXLAN packets may arrive only over WireGuard. Otherwise a replica could impersonate a
-      // machine.
+      // In the fabric, VXLAN packets may arrive only over WireGuard or through the tunnel. Otherwise a replica
+      // could impersonate a machine.
       "chain tunnel_in { type filter hook prerouting priority raw; policy accept;",
+      `${ours} iifname ${links} ip daddr ${fabricIpv4(block)} notrack accept`,
       `iifname != "${securedLink}" ${ours} drop`,
       `${ours} notrack`,
       // A client may connect to several machines from one source port and reach the same replica through
@@ -88,9 +92,11 @@ export function fabricTunnelTable(options: TunnelTableOptions): string {
       `iifname "${securedLink}" oifname "${securedLink}" ${ours} accept`,
       `iifname "${securedLink}" oifname "${securedLink}" icmpv6 type { echo-request, echo-reply } accept`,
       `iifname "${securedLink}" drop`,
-      `oifname ${links} tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu`,
+      `oifname ${links} ${syn} tcp option maxseg size set rt mtu`,
       `oifname ${links} ${smallSegments}`,
       `iifname ${links} ${smallSegments}`,
+      `oifname "${tunnelLinks.fragmenting}" ${syn} ${wrappedSegments}`,
+      `iifname ${links} ${syn} fib saddr oifname "${tunnelLinks.fragmenting}" ${wrappedSegments}`,
       // Reject packets to unused fleet addresses, which would loop between fabric and host until their TTL
       // expires. Replies are exempt, because the host may have to reverse its NAT for them.
       `oifname "${uplink}" ct direction original ip daddr ${block} ip daddr != ${machineIpv4(block)} goto nowhere`,

@@ -1,7 +1,7 @@
 /**
  * A node's VXLAN devices. The devices are in the fabric namespace and their UDP sockets are in the host
- * namespace, so outer packets use the host's routes and inner packets bypass the host firewall. The device
- * for encrypted traffic has its socket in the fabric, next to the WireGuard device.
+ * namespace, so outer packets use the host's routes and inner packets bypass the host firewall. The devices
+ * that run inside WireGuard or inside another VXLAN device have their sockets in the fabric.
  *
  * MAC learning is off: the agent installs all FDB entries from the fleet's membership, and a learned entry
  * would hide a missing one.
@@ -31,6 +31,8 @@ import { tunnelLinks, type TunnelLink } from "./kernel-entry.ts";
 
 const headerBytes = 16;
 const attributesFrom = headerBytes + 16;
+/** The fragmenting device takes a packet of any size, so that no sender depends on path MTU discovery. */
+const fragmentingMtuBytes = 65_000;
 
 /** IFLA_VXLAN attributes (if_link.h). */
 const vxlan = {
@@ -86,7 +88,8 @@ export class TunnelDevices {
       (name) => name !== tunnelLinks.secured || config.isSecured,
     );
     return names.map((name) => {
-      const change = this.#ensure(name, config);
+      const mtuBytes = name === tunnelLinks.fragmenting ? fragmentingMtuBytes : config.mtuBytes;
+      const change = this.#ensure(name, { ...config, mtuBytes });
       return { link: name, index: defined(this.#find(name, config), "the link just made").index, change };
     });
   }
@@ -118,8 +121,9 @@ export class TunnelDevices {
   }
 
   #add(name: TunnelLink, config: VxlanConfig): void {
-    const isV6 = name !== tunnelLinks[4];
-    const place = name === tunnelLinks.secured ? this.#ports.fabric : this.#ports.machine;
+    const isV6 = name === tunnelLinks[6] || name === tunnelLinks.secured;
+    const place =
+      name === tunnelLinks[4] || name === tunnelLinks[6] ? this.#ports.machine : this.#ports.fabric;
     const yes = Buffer.from([1]);
     const data = [
       attribute(vxlan.network, uint32(config.network)),

@@ -26,6 +26,7 @@ import {
 import { canonicalIpv6, ipv4Bytes, ipv6Bytes, isIpv6 } from "../../../../linux/network/addresses.ts";
 import { tableMain, type RoutingRule } from "../../../../linux/network/routing.ts";
 import { tunnelLinks, type KernelEntry, type TunnelLink } from "./kernel-entry.ts";
+import { fragmentBytes } from "./underlay.ts";
 
 /** The lowest eight bits of a packet's mark belong to the balancer. */
 const markShift = 8;
@@ -68,6 +69,8 @@ export interface ReachedPeer extends OverlayPeer {
   readonly isSecured: boolean;
   /** The path MTU, if it is below the minimum of IPv6 and can therefore apply only to IPv4 routes. */
   readonly ipv4MtuBytes?: number | undefined;
+  /** True if the path has no room for a packet of 1280 bytes, and the peer has the fragmenting device. */
+  readonly isFragmented?: boolean;
   /** The node whose WireGuard device forwards the traffic to the peer. */
   readonly relay?: NodeId | undefined;
 }
@@ -108,7 +111,7 @@ export function numberOfTable(table: number): number | undefined {
 export function ownEntries(place: OverlayPlace, links: readonly TunnelLink[]): readonly KernelEntry[] {
   const addresses = [
     `${addressOf(place.fleetPrefix, place.node, "fabric")}/128`,
-    `${firstOf(place.block)}/32`,
+    `${fabricIpv4(place.block)}/32`,
   ];
   return [
     ...links.flatMap((link) => addresses.map((address) => ({ kind: "address" as const, link, address }))),
@@ -123,10 +126,16 @@ export function peerEntries(fleetPrefix: string, peer: ReachedPeer, number: numb
   const link = linkOf(peer);
   const mac = macOf(peer.node);
   const ipv6 = addressOf(fleetPrefix, peer.node, "fabric");
-  const ipv4 = firstOf(peer.block);
+  const ipv4 = fabricIpv4(peer.block);
   const route = { kind: "route", link, table: tableMain, metric: nodeMetric } as const;
-  const byIpv6 = { ...route, via: ipv6, isOnLink: true } as const;
-  const byIpv4 = { ...byIpv6, via: ipv4, mtuBytes: peer.ipv4MtuBytes };
+  const { byIpv4, byIpv6 } = nextHops(fleetPrefix, peer, nodeMetric);
+  // IPv6 cannot be fragmented on its way, so the fragmenting device wraps each packet in IPv4, which can. Probes
+  // go to the fabric's own address, and still measure the path itself.
+  const wrapping: readonly KernelEntry[] = [
+    { ...route, to: `${ipv4}/32`, mtuBytes: fragmentBytes },
+    { kind: "forwarding", link: byIpv4.link, mac, address: ipv4 },
+    ...[byIpv4, byIpv6].map(({ link, via }) => ({ kind: "neighbour" as const, link, address: via, mac })),
+  ];
   const table = firstTable + number;
   const group = groupOf(number);
   const anchor = peerPreference + group * (groupSize + 1);
@@ -137,12 +146,26 @@ export function peerEntries(fleetPrefix: string, peer: ReachedPeer, number: numb
     { kind: "neighbour", link, address: ipv6, mac },
     { kind: "neighbour", link, address: ipv4, mac },
     { ...route, to: `${ipv6}/128` },
+    ...(peer.isFragmented === true ? wrapping : []),
     { ...byIpv6, to: `${addressOf(fleetPrefix, peer.node, "machine")}/128` },
     { ...byIpv4, to: formatIpv4Range(rangeOf(peer.block)) },
     { ...byIpv6, to: "::/0", table },
     { ...byIpv4, to: "0.0.0.0/0", table },
     ...ruleForBoth({ preference: member, mark: markOf(number), mask: markMask, table }),
   ];
+}
+
+/** Returns the fields that all routes through a peer share. */
+function nextHops(fleetPrefix: string, peer: ReachedPeer, metric: number) {
+  const { isFragmented = false, ipv4MtuBytes } = peer;
+  const link = isFragmented ? tunnelLinks.fragmenting : linkOf(peer);
+  const route = { kind: "route", link, table: tableMain, metric, isOnLink: true } as const;
+  // The kernel refuses a gateway that has a route on another link, as the fabric's IPv6 address does.
+  const via = isFragmented
+    ? canonicalIpv6(`fe80:${macOf(peer.node).replaceAll(/.{4}/g, ":$&")}`)
+    : addressOf(fleetPrefix, peer.node, "fabric");
+  const mtuBytes = isFragmented ? undefined : ipv4MtuBytes;
+  return { byIpv4: { ...route, via: fabricIpv4(peer.block), mtuBytes }, byIpv6: { ...route, via } };
 }
 
 /** Returns the group of a peer number in the rule tree. */
@@ -169,21 +192,10 @@ export function replicaEntries(
   peer: ReachedPeer,
   replica: OverlayReplica,
 ): readonly KernelEntry[] {
-  const route = (to: string, via: string, mtuBytes?: number): KernelEntry => {
-    return {
-      kind: "route",
-      to,
-      via,
-      mtuBytes,
-      isOnLink: true,
-      link: linkOf(peer),
-      table: tableMain,
-      metric: replicaMetric,
-    };
-  };
-  const ipv6 = route(`${canonicalIpv6(replica.ipv6)}/128`, addressOf(fleetPrefix, peer.node, "fabric"));
+  const { byIpv4, byIpv6 } = nextHops(fleetPrefix, peer, replicaMetric);
+  const ipv6 = { ...byIpv6, to: `${canonicalIpv6(replica.ipv6)}/128` };
   if (isWithin(bytesOf(replica.ipv4), peer.block)) return [ipv6];
-  return [ipv6, route(`${ipv4Bytes(replica.ipv4).join(".")}/32`, firstOf(peer.block), peer.ipv4MtuBytes)];
+  return [ipv6, { ...byIpv4, to: `${ipv4Bytes(replica.ipv4).join(".")}/32` }];
 }
 
 export function isReplicaRoute(entry: KernelEntry): boolean {
@@ -242,7 +254,8 @@ function rangeOf(block: string): Ipv4Range {
   return defined(parseIpv4Range(block), "a node's block is a range of addresses");
 }
 
-function firstOf(block: string): string {
+/** Returns the fabric's address, which is the first usable one in the node's block. */
+export function fabricIpv4(block: string): string {
   return formatIpv4(rangeOf(block).base + 1);
 }
 

@@ -30,7 +30,7 @@ import { NatPaths } from "../nat/nat-paths.ts";
 import { PeerTable } from "../peers/peer-table.ts";
 import { PeerDiscovery } from "../peers/discovery.ts";
 import { PeerNumbers } from "../peers/peer-numbers.ts";
-import { PeerPaths } from "../peers/path-mtu.ts";
+import { defaultMtuBytes, PeerPaths } from "../peers/path-mtu.ts";
 import { PeerLiveness } from "../peers/liveness.ts";
 import { TableWatch } from "./table-watch.ts";
 import { TunnelDevices } from "./tunnel-devices.ts";
@@ -95,9 +95,6 @@ export interface TunnelState {
   readonly problems: readonly string[];
   readonly paths: readonly OverlayPath[];
 }
-
-/** Default MTU for ordinary Ethernet links, used until there are peers to measure. */
-const defaultMtuBytes = 1_430;
 
 export class Tunnel {
   readonly #clock: Clock;

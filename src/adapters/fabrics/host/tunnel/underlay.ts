@@ -11,6 +11,9 @@ export const overheadBytes = { 4: 20 + 8 + 8 + 14, 6: 40 + 8 + 8 + 14 } as const
 /** WireGuard overhead per packet: the IPv4 or IPv6 header, UDP and 32 bytes for WireGuard. */
 export const securedBytes = { 4: 20 + 8 + 32, 6: 40 + 8 + 32 } as const;
 
+/** The MTU that is left inside the tunnel on a link of 1280 bytes, with the largest overhead. */
+export const fragmentBytes = 1_280 - overheadBytes[6] - securedBytes[6];
+
 export interface UnderlayPath {
   /** True if the address belongs to this machine. */
   readonly isLocal: boolean;
