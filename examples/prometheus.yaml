@@ -6,6 +6,8 @@ image: prom/prometheus:v3.5.0
 mounts: [data:/prometheus]
 # Prometheus has no authentication, so the port is published only on each machine's loopback address.
 ports: [127.0.0.1:9090:9090]
+# The agents listen on the machines' addresses, which are closed to other replicas.
+reach: [machines]
 probes:
   readiness: { http: 9090/-/ready, period: 2s }
 resources: { memory: 1Gi, memoryReservation: 256Mi }

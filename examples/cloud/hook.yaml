@@ -10,6 +10,7 @@ env:
   # `hcloud server-type list` shows the current types. Not every location offers each type.
   SERVER_TYPE: cpx32
   LOCATION: nbg1
+# A CLI that uses the machine's cloud identity instead of a token needs reach: [metadata].
 entrypoint:
   - sh
   - -ec

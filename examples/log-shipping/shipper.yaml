@@ -7,6 +7,7 @@ pull: never
 place: { everywhere: true }
 env: { SYSLOG_HOST: logs.example.org, SYSLOG_PORT: 514, NODE: $(MUSTER_NODE) }
 expand: true
+# If the server is a process or a private port on a machine of the fleet, add reach: [machines].
 mounts:
   - /var/lib/muster/containers:/containers:ro
   # The position in each log, and the lines that the server has not received yet.

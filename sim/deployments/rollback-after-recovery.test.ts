@@ -56,13 +56,13 @@ async function afterTheLoss(second: ReplicaTemplate, afterMs: number, third?: Re
 
 test("a failing version that had not run yet is still rolled back", async () => {
   const { spec, rollout } = await afterTheLoss(failingTemplate(), 500);
-  expect(spec.template).toEqual(templateOf("web", 1));
+  expect(spec.template).toEqual({ ...templateOf("web", 1), reach: [] });
   expect(rollout?.failure?.version).toBe(2);
 });
 
 test("a version that was already stable is not subject to rollback again", async () => {
   const { spec, rollout } = await afterTheLoss(templateOf("web", 2), 20_000);
-  expect(spec.template).toEqual(templateOf("web", 2));
+  expect(spec.template).toEqual({ ...templateOf("web", 2), reach: [] });
   expect(rollout?.former ?? []).toEqual([]);
 });
 
@@ -91,7 +91,7 @@ test("a recovered version that never ran is no target for a rollback", async () 
 
 test("a failing version is rolled back if it was applied before the recovered version ran again", async () => {
   const { spec } = await afterTheLoss(templateOf("web", 2), 20_000, failingTemplate());
-  expect(spec.template).toEqual(templateOf("web", 2));
+  expect(spec.template).toEqual({ ...templateOf("web", 2), reach: [] });
 });
 
 test("a recovered version gets its whole trial", async () => {

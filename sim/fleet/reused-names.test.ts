@@ -311,7 +311,7 @@ describe("a partition heals", () => {
     await fleet.apply(web(1));
     await must(agentOf(alone).deployments.declare(web(2), id()));
     await heal();
-    expect((await fleet.view())?.spec.template).toEqual(web(1).template);
+    expect((await fleet.view())?.spec.template).toEqual({ ...web(1).template, reach: [] });
     const events = Array.fromAsync(
       await must(
         agentOf(first).deployments.events(key, {
@@ -353,7 +353,7 @@ describe("a partition heals", () => {
     await skip(2 * hour);
     await must(agentOf(alone).deployments.declare(web(2), id()));
     await heal();
-    expect((await fleet.view())?.spec.template).toEqual(web(1).template);
+    expect((await fleet.view())?.spec.template).toEqual({ ...web(1).template, reach: [] });
     expect(world.running()).toHaveLength(1);
   });
 });

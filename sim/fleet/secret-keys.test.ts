@@ -84,9 +84,10 @@ test("values that are set again change nothing, and only new values are hidden f
   expect((await done(forget())).secretKey).toEqual({ isRotated: true, waitsFor: [] });
   expect(await setAll(2, "first")).toEqual([false, false, false, false]);
   for (const spec of [specOf("first"), before.spec])
-    expect((await done(at(3).deployments.sealed(spec, { isConfined: true }))).template).toEqual(
-      before.spec.template,
-    );
+    expect<unknown>({
+      reach: [],
+      ...(await done(at(3).deployments.sealed(spec, { isConfined: true }))).template,
+    }).toEqual(before.spec.template);
   expect(await setAll(2, "second")).toEqual([true, true, true, true]);
   expect(await setAll(3, "second")).toEqual([false, false, false, false]);
   const { spec } = await inspect();

@@ -12,6 +12,7 @@ import { agent, bootWorld, closeWorld, log, world } from "./harness.ts";
 import { deploymentsIn } from "../../src/model/deployment/declaration.ts";
 import { waitingProgram } from "../../src/adapters/runtimes/memory-machine.ts";
 import { isLong } from "../../test/rounds.ts";
+import { withoutEmptyReach } from "../../src/model/network/destinations.ts";
 
 const key = { namespace: "default", name: "web" };
 let requests = 0;
@@ -73,7 +74,7 @@ test("equal declarations store equal specs, which hide their contents and can be
   await declare(other);
   await declare(specOf());
   const { spec } = await inspect();
-  expect(spec).toEqual(await valueOf(agent().deployments.sealed(specOf())));
+  expect(withoutEmptyReach(spec)).toEqual(await valueOf(agent().deployments.sealed(specOf())));
   expect([await declare(specOf()), await declare(spec, { isConfined: true })]).toEqual([false, false]);
   expect(JSON.stringify([spec, differences(spec, other)])).not.toContain("hunter");
   expect(JSON.stringify(withheldSpec(spec))).not.toMatch(/first|muster-sealed/);

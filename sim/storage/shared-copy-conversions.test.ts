@@ -135,7 +135,7 @@ test.each([
   for (const spec of withWeb(after, { command: ["crash"] })) await fleet.declare(spec);
   await fleet.world.run(60_000);
   const web = await fleet.view({ ...key, name: "web" });
-  expect(web?.spec.template).toEqual(after.at(-1)?.template);
+  expect<unknown>(web?.spec.template).toEqual({ ...after.at(-1)?.template, reach: [] });
   expect(web?.replicas.map(({ ready }) => ready)).toEqual([true, true]);
 });
 

@@ -17,6 +17,7 @@ import { resolveVolumes } from "./volumes/resolve.ts";
 import { holdersOf } from "../model/storage/held-mounts.ts";
 import { isAwaitedJob } from "./deployments/outdated-jobs.ts";
 import { sleepNotes } from "./deployments/notes/sleep.ts";
+import { endedReachMessages } from "./deployments/notes/ended-reach.ts";
 
 /** How a deployment or document differs from its declaration. */
 export interface Drift extends Pick<SyncStatus, "has" | "fields"> {
@@ -105,6 +106,7 @@ export async function compare(
   );
   const documents = compareDocuments(declared);
   const differing = new Set(documents.flatMap(({ name, has }) => (has === "same" ? [] : name)));
+  const ended = await endedReachMessages(client, specs, views, { services: projects.services, resolved });
   const { warning = [], note = [] } = Object.groupBy(messages, ({ severity }) => severity);
   return {
     ...projects,
@@ -114,6 +116,7 @@ export async function compare(
     // Warnings come first, because a caller may keep only the first lines.
     notes: [
       ...warning.map((one) => `warning: ${formatMessage(one)}`),
+      ...ended.map(formatMessage),
       ...projects.notes,
       ...withPorts
         .flatMap(({ notes }) => notes)

@@ -223,13 +223,16 @@ describe("deployments", () => {
     });
     const view = JSON.parse((await muster(["inspect", "my-app", "--json"])).out);
     expect(view.spec.template).toEqual(
-      singleContainer({
-        image: "registry.example.com:5000/team/my_app:1.2",
-        command: ["serve", "-v"],
-        env: { A: "x=y", B: "2" },
-        resources: { ...containerResourcesDefault, memoryBytes: 64 * 2 ** 20 },
-        ports: [{ container: 80, published: 8080, protocol: "tcp" }],
-      }),
+      singleContainer(
+        {
+          image: "registry.example.com:5000/team/my_app:1.2",
+          command: ["serve", "-v"],
+          env: { A: "x=y", B: "2" },
+          resources: { ...containerResourcesDefault, memoryBytes: 64 * 2 ** 20 },
+          ports: [{ container: 80, published: 8080, protocol: "tcp" }],
+        },
+        { reach: [] },
+      ),
     );
     expect((await muster(["run", "my_app"])).code).toBe(1);
     expect((await muster(["run", "x", "-p", "80:1", "-p", "80:2"])).code).toBe(2);

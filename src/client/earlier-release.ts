@@ -3,7 +3,7 @@ import type { DeploymentSpec } from "../model/deployment/spec.ts";
 import { isBehind, privatePortProblem } from "../model/fleet/protocol.ts";
 import { withoutExposure } from "../model/network/exposure.ts";
 import { ProblemError, ignoreRefusal } from "../model/problems/problem.ts";
-import type { NodeView } from "../model/views.ts";
+import type { NodeView, StatusView } from "../model/views.ts";
 
 interface Client {
   nodes(): Promise<readonly NodeView[]>;
@@ -22,4 +22,9 @@ export async function asSupported(client: Client, spec: DeploymentSpec): Promise
   const supported = behind?.length === 0 ? spec : withoutExposure(spec);
   if (supported === undefined) throw new ProblemError(privatePortProblem(spec, behind ?? []));
   return supported;
+}
+
+/** Returns whether every machine has protocol 7. A fleet with partial views may be unable to list its machines. */
+export async function isUpgraded(client: Client & { status(): Promise<StatusView> }): Promise<boolean> {
+  return ((await client.status()).view?.protocol ?? 0) >= 7 || (await machinesBehind(client)).length === 0;
 }

@@ -58,7 +58,7 @@ describe.skipIf(!isLong || !canRun(subject, ["buildah", "mmdebstrap", "runc", "b
     await mkdir(at("server"));
     await apply("server", "exec nc -ll -p 514 -e sh -c 'cat >> /server/messages'", {
       mounts: [`${at("server")}:/server`],
-      ports: ["514:514"],
+      ports: ["0.0.0.0:514:514"],
     });
     const manifest = (await readFile(join(example, "shipper.yaml"), "utf8"))
       .replace("/var/lib/muster", "/run/lib/muster")

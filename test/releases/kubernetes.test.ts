@@ -14,6 +14,7 @@ import { parseManifests } from "../kubernetes/upgrades.ts";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
 import { waitFor } from "../wait-for.ts";
 import type { Recording } from "./kubernetes.record.ts";
+import { withoutEmptyReach } from "../../src/model/network/destinations.ts";
 
 const packed = await Bun.file(`${import.meta.dir}/kubernetes.json.gz`).bytes();
 const recording: Recording = JSON.parse(Buffer.from(Bun.gunzipSync(packed)).toString());
@@ -103,7 +104,10 @@ describe.each(Object.entries(recording))("objects of %s", (version, { stored, re
       // The ports of the LoadBalancer are stated as public.
       const exposure =
         spec.name === "web" ? { "32285/tcp": "public" as const, "80/tcp": "public" as const } : {};
-      expect((await view(spec.name)).spec).toEqual({ ...(await client.sealed(spec)), exposure });
+      expect(withoutEmptyReach((await view(spec.name)).spec)).toEqual({
+        ...(await client.sealed(spec)),
+        exposure,
+      });
     }
   });
 

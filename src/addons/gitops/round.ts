@@ -26,6 +26,7 @@ import { isHolderName, withVolumeNames, formatName } from "../../format/volume-n
 import { isCausedByCommit, lineLengthMax, linesMax, linesOf, shortened } from "./errors.ts";
 import { releaseAuthor, releaseId, watchRelease } from "./atomic.ts";
 import { versionWorks } from "../../client/waiting/working.ts";
+import { endedReachStart } from "../../applying/deployments/notes/ended-reach.ts";
 
 const putBackMax = 10;
 
@@ -103,7 +104,9 @@ async function applyCommit(
     for (const one of [...wanted, ...documents]) refuseOtherManager(self, one, views);
     const owned = views.filter(({ name, spec }) => spec.application === self.name && name !== self.name);
     const removed = removedFrom(projects, owned, values, before.source);
-    const notes = notesOf(projects, owned);
+    // Only the round that applies a commit finds this note, which must stay in the commit's record.
+    const lasting = isNew ? [] : before.notes.filter((note) => note.startsWith(endedReachStart));
+    const notes = [...new Set([...lasting, ...notesOf(projects, owned)])];
     const { differing, declared, failed: all, waiting } = decide(wanted, before.failed, isNew);
     const failed = all.map((one) => ({ ...one, cause: one.cause.slice(0, 200) }));
     const faults = [...waiting, ...projects.waiting.map((line) => line.slice(0, lineLengthMax))];

@@ -18,6 +18,8 @@ export const ingress: Addon = {
   name: "entrance",
   summary: "routes HTTP and HTTPS traffic to deployments on every node, with automatic certificates",
   namespace: "muster",
+  // The CA, the DNS hook and the resolver may run on a machine, and so may a host with `network: host`.
+  reachesMachines: true,
   parameters: [
     ...certificateParameters,
     ...listeningParameters,

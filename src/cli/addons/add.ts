@@ -24,6 +24,7 @@ import { checkHeldNames } from "./held-names.ts";
 import { refuseForeignStore, unmarkRemoval } from "./leftover-store.ts";
 import { parametersHelp, readParameters } from "./parameters.ts";
 import { quotaCovering } from "../../model/quota/quota.ts";
+import { isUpgraded } from "../../client/earlier-release.ts";
 
 export function registerAdd(program: Program, context: CliContext): void {
   program
@@ -75,7 +76,17 @@ export function registerAdd(program: Program, context: CliContext): void {
           "choose another name with --name or another namespace with -n, or delete that deployment first",
         );
       const quota = await quotaOf(client, self).catch(withoutAgent);
-      const { declarations, declaring, kept } = buildAddonDeclaration(addon, self, typed, before, quota);
+      // A version that is stored during the upgrade from 0.5.0 reaches machines without the field.
+      const supportsReach =
+        before?.template.reach !== undefined || (await isUpgraded(client).catch(withoutAgent));
+      const { declarations, declaring, kept } = buildAddonDeclaration(
+        addon,
+        self,
+        typed,
+        before,
+        quota,
+        supportsReach,
+      );
       const printNote = async (line: string): Promise<void> => {
         if (flags.json !== true) await context.console.writeError(withoutControlChars(`${line}\n`));
       };

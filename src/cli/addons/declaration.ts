@@ -67,6 +67,7 @@ export function buildAddonDeclaration(
   typed: Values,
   before: DeploymentSpec | undefined,
   quota: Quota = {},
+  supportsReach = true,
 ): AddonDeclaration {
   const containers = before?.template.containers ?? [];
   const old = containers.map(({ command = [] }) => parseLaunchCommand(command)).find(Boolean)?.given ?? {};
@@ -110,6 +111,7 @@ export function buildAddonDeclaration(
   };
   const document = {
     ...program.manifest(declaring, container),
+    ...(program.reachesMachines && supportsReach && { reach: ["machines"] }),
     ...self,
     labels: { [programLabel]: program.name, ...(hosts && { [hostsLabel]: hosts }) },
   };

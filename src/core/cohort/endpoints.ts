@@ -53,6 +53,7 @@ export function endpointsOf(actual: CohortState): DeploymentEndpoints {
     ...forPrograms(state),
     ...forAliasMaps(state),
     ...(machineAccessOf(spec.template).length > 0 && { hasHostAccess: true }),
+    ...(spec.template.networkMode === "host" && { hasHostNetwork: true }),
     ...waitOf(state),
     ...omitUndefined({ failover: spec.failover }),
     ...(heldVolumesOf(spec.template).length > 0 && { followsVolume: true }),

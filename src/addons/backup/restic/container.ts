@@ -10,7 +10,7 @@ import { randomRunName } from "../../../client/one-off/source-spec.ts";
 import { poll, waitUntilGone } from "../../../client/waiting/wait.ts";
 import type { ExecSession } from "../../../model/container/exec.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
-import type { DeploymentSpec, FileSpec } from "../../../model/deployment/spec.ts";
+import { destinations, type DeploymentSpec, type FileSpec } from "../../../model/deployment/spec.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { snapshotMount } from "../../../model/storage/snapshot-mount.ts";
@@ -19,6 +19,7 @@ import { heartbeatMs, leaseScript, leaseSeconds } from "./lease.ts";
 import { readResult, type Restic } from "./process.ts";
 import { Repository, type RepositoryOptions } from "./repository.ts";
 import { parseSftpAddress, sftpLoginOf, type SftpLogin } from "./sftp.ts";
+import { isUpgraded } from "../../../client/earlier-release.ts";
 
 export interface RepositoryAccess {
   readonly self: Instance;
@@ -144,6 +145,8 @@ async function specOf(
     condition === undefined && !warnings.some(({ kind }) => kind === "space" || kind === "inodes");
   const isPinned = snapshot !== undefined || (runs !== undefined && isHealthy);
   const login = loginOf(values);
+  // The repository may be on a machine, and a cloud's storage may use the machine's identity.
+  const reach = /^(s3|azure):/.test(values["repository"] ?? "") ? destinations : (["machines"] as const);
   const template = singleContainer(
     {
       image: values["restic-image"] ?? "",
@@ -182,6 +185,7 @@ async function specOf(
       restart: "never",
       // With `api`, only operators may enter or change the container, which has the repository's keys.
       api: "self",
+      ...((await isUpgraded(client)) && { reach }),
       labels: { "muster.backup": self.name, ...(runs && { [ownerLabel]: self.name }) },
       ...(runs && { hostname: runs.hostname }),
     },

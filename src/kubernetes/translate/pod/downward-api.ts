@@ -58,6 +58,9 @@ export function fieldValue(reference: Field<ObjectFieldSelector>, workload: Work
     if (key === completionIndexLabel) return completionIndexOf(workload) ?? [];
     return [map.get(key) ?? ""];
   }
+  const hasReach = workload.annotations.has("muster/reach") || workload.pod.get("hostNetwork").value === true;
+  if (path.value?.startsWith("status.hostIP") === true && !hasReach)
+    path.note("leads only to public ports, unless the pod has the annotation muster/reach: machines");
   return choose<Text>(path, {
     "metadata.name": podName,
     "metadata.namespace": [namespace],

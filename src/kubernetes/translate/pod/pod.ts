@@ -16,7 +16,6 @@ import type { References } from "./references.ts";
 import { resourcesOf } from "./resources.ts";
 import { securityOf } from "./security.ts";
 import type { Volumes } from "./volumes.ts";
-import { nodeAsHost } from "../../../model/deployment/spec.ts";
 
 const hostnameLengthMax = 63;
 
@@ -184,9 +183,6 @@ function nameFields({ kind, name, root, pod, spec }: Workload): DraftMap {
     servers.note(
       "are not used, because the fleet's name server answers first: to use them, set dnsPolicy: None",
     );
-  for (const alias of pod.get("hostAliases").items())
-    if (alias.get("ip").value === nodeAsHost)
-      alias.get("ip").error("is not an IP address; use status.hostIP");
   const usesHost = pod.get("hostNetwork").value === true;
   const isStateful = kind === "StatefulSet";
   if (isStateful && `${name}-${spec.get("replicas").value}`.length > hostnameLengthMax)
