@@ -100,7 +100,7 @@ async function writeCommonFiles(inTree: RunOptions): Promise<void> {
     join(tree, "debian", "muster.service"),
     systemdUnit({ command: ["/usr/bin/muster"], dataDirectory: "/var/lib/muster", flags: [] }),
   );
-  await Bun.write(join(tree, "muster.service.conf"), dockerDropIn("muster.service"));
+  await Bun.write(join(tree, "muster.service.conf"), dockerDropIn("muster.service", ["/usr/bin/muster"]));
   for (const [shell, name] of Object.entries({ bash: "muster", zsh: "_muster", fish: "muster.fish" }))
     await Bun.write(
       join(tree, "completions", shell, name),

@@ -22,6 +22,8 @@ export const childProcesses: ReadonlyMap<string, ChildMain> = new Map<`internal-
   ["internal-copy", copyMain],
   // Checks that a file exists, as the probe of an add-on. The built-in image has no `test`.
   ["internal-exists", async ([path = ""]) => ((await Bun.file(path).exists()) ? 0 : 1)],
+  // Enables IP forwarding before Docker starts.
+  ["internal-forward", async () => (await import("./adapters/fabrics/host/routing-guard.ts")).forwardMain()],
   // Stops containers whose lease has expired.
   ["internal-guard", guardMain],
   // Stops the node's containers and volumes when systemd shuts the machine down.

@@ -41,6 +41,7 @@ const healthy: MachineFacts = {
   brokenPrograms: new Map(),
   blockingChains: [],
   forwarding: { ipv4: true, ipv6: true },
+  unroutedPackets: 0,
   port: 7440,
   portUses: [],
   disk: {
@@ -363,4 +364,15 @@ test("checks that need root are reported as warnings for other users", () => {
   });
   const status = Object.fromEntries(findings.map((finding) => [finding.check, finding.status]));
   expect(status).toMatchObject({ nftables: "warning", interfaces: "warning", overlayfs: "warning" });
+});
+
+test("the forwarding check names the setting routing, and warns once the guard has dropped packets", () => {
+  const found = (change: Partial<MachineFacts>) =>
+    examine({ ...healthy, ...change }).find(({ check }) => check === "forwarding");
+  const setting = expect.stringContaining("routing: on");
+  expect(found({ unroutedPackets: 0 })).toMatchObject({ status: "ok", detail: setting });
+  expect(found({ unroutedPackets: 3 })).toMatchObject({ status: "warning", advice: setting });
+  expect(found({ unroutedPackets: undefined })?.detail).toContain("does not limit routing");
+  const off = { unroutedPackets: undefined, forwarding: { ipv4: false, ipv6: false } };
+  expect(found(off)).toMatchObject({ status: "ok", detail: setting });
 });

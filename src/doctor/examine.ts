@@ -270,10 +270,18 @@ function ipv6({ hasIpv6 }: MachineFacts): Finding {
   );
 }
 
-function forwarding({ forwarding: { ipv4, ipv6: v6 } }: MachineFacts): Finding {
-  const off = [...(ipv4 ? [] : ["net.ipv4.ip_forward"]), ...(v6 ? [] : ["net.ipv6.conf.all.forwarding"])];
-  if (off.length === 0) return ok("forwarding", "on");
-  return ok("forwarding", `off; the agent sets ${off.join(" and ")} when it starts its first replica`);
+function forwarding({ forwarding: { ipv4, ipv6: v6 }, unroutedPackets, userId }: MachineFacts): Finding {
+  const check = "forwarding";
+  const setting = "to route for a VPN or virtual machines, set routing: on in /etc/muster/muster.yaml";
+  if (unroutedPackets === 0) return ok(check, `on, only for replicas and containers; ${setting}`);
+  if (unroutedPackets !== undefined)
+    return warning(
+      check,
+      `Muster has dropped ${unroutedPackets === 1 ? "a packet" : `${unroutedPackets} packets`} between this machine's networks`,
+      `${setting}, and restart the agent`,
+    );
+  if (!ipv4 || !v6) return ok(check, `the agent will enable it only for replicas and containers; ${setting}`);
+  return ok(check, userId === 0 ? "on, and Muster does not limit routing between networks" : "on");
 }
 
 function port({ port: number, portUses, agentPid }: MachineFacts): Finding {

@@ -23,6 +23,7 @@ export type NetworkFacts = Pick<
   | "tunnel"
   | "closedPorts"
   | "firewall"
+  | "unroutedPackets"
   | "blockingChains"
 >;
 

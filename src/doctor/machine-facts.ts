@@ -119,6 +119,8 @@ export interface MachineFacts extends AgentFacts {
   readonly firewall: FirewallFacts;
   /** Firewall chains of other software that block forwarded replica traffic, as `family table chain`. */
   readonly blockingChains: readonly string[];
+  /** The number of packets that the agent's routing guard has dropped, or undefined if there is no guard. */
+  readonly unroutedPackets: number | undefined;
   readonly forwarding: { readonly ipv4: boolean; readonly ipv6: boolean };
   readonly port: number;
   readonly portUses: readonly PortUse[];

@@ -539,7 +539,7 @@ function networkOf(
   const statePath = join(dataDirectory, "network");
   const host = new HostFabric(
     { clock, log: logger, names },
-    { ...hostFabricDefaults, statePath, key, closedPorts: closedPorts(options) },
+    { ...hostFabricDefaults, statePath, key, routing: options.routing, closedPorts: closedPorts(options) },
   );
   const overlay = new HostOverlay(
     { clock, log: logger, fabric: host.managed },

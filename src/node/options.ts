@@ -50,6 +50,8 @@ export interface NodeOptions extends NodePolicy, RuntimePaths {
   readonly layerSharing: "on" | "off";
   /** Whether this node keeps the images of other nodes' replicas, to be ready for a failover. */
   readonly standbyImages: "on" | "off";
+  /** Whether the forwarding that the agent enables may also route between the machine's networks. */
+  readonly routing: "on" | "off";
   /** Path of a CNI configuration list. Its plugins give each replica an additional interface. */
   readonly cniNetwork?: string;
   /**

@@ -235,12 +235,15 @@ describe.if(runsHere)("host fabric cleanup", () => {
     const fabric = new HostFabric({ clock: new SystemClock(), log }, rig.options);
     await attach("a", 1, [], fabric);
     expect(forwarding.map((path) => readFileSync(path, "utf8"))).toEqual(["1\n", "1\n"]);
-    expect(JSON.stringify(output)).toContain("ipv4/ip_forward=1 ipv6/conf/all/forwarding=1");
+    expect(JSON.stringify(output)).toMatch(/ipv4\/ip_forward=1.*ipv6\/conf\/all\/forwarding=1/);
     await fabric.detach("a");
     await fabric.close();
   });
 
   test("without nft, attach fails with the package to install and leaves nothing behind", async () => {
+    // With forwarding off, the routing guard would fail before anything is created.
+    for (const name of ["ipv4/ip_forward", "ipv6/conf/all/forwarding"])
+      writeFileSync(`/proc/sys/net/${name}`, "1");
     const path = process.env["PATH"];
     process.env["PATH"] = "/nonexistent";
     const refused = await attach("a", 1, [web])
@@ -325,7 +328,8 @@ describe.if(runsHere)("host fabric cleanup", () => {
     await other.close();
     expect(await parties.request(outside, "tcp", "10.99.0.1", 18080)).toBe("a 10.99.0.2");
     expect(await parties.request(undefined, "tcp", "::1", 18080)).toStartWith("a ");
-    expect(await run("nft", "list", "tables")).toBe(`table inet muster-${rig.options.key}\n`);
+    const tables = (await run("nft", "list", "tables")).replace("table inet muster-routing\n", "");
+    expect(tables).toBe(`table inet muster-${rig.options.key}\n`);
   });
 
   test("foreign tables and interfaces are left unchanged", async () => {

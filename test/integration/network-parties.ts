@@ -40,9 +40,7 @@ export class NetworkParties {
    * This machine has fd99::1 and 10.99.0.1.
    */
   async addNeighbour(mtuBytes = 1_500): Promise<string> {
-    const outside = join(this.#directory, "outside");
-    this.#namespaces.create(outside, () => {});
-    this.#mounts.push(outside);
+    const outside = this.addNamespace("outside");
     await ipBatch(
       `link add up0 mtu ${mtuBytes} type veth peer name eth0 netns ${outside}`,
       "addr add 10.99.0.1/24 dev up0",
@@ -58,6 +56,18 @@ export class NetworkParties {
       ),
     );
     return outside;
+  }
+
+  /** Creates an empty network namespace, and returns its path. */
+  addNamespace(name: string): string {
+    const path = join(this.#directory, name);
+    this.#namespaces.create(path, () => {});
+    this.#mounts.push(path);
+    return path;
+  }
+
+  ipBatchIn(namespace: string, ...lines: readonly string[]): Promise<void> {
+    return this.#within(namespace, () => ipBatch(...lines));
   }
 
   /**

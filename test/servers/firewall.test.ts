@@ -82,6 +82,8 @@ describe.skipIf(!canRun("firewall advice", rigPrograms))("firewall advice", () =
       await n2.reboot();
       expect(await n2.ssh(`systemctl is-active docker; ${forwardPolicy}`)).toContain("ACCEPT");
       await expectOpen(n2);
+      // The guard has no exception for IPv4, although the drop-in enabled forwarding before the agent started.
+      expect(await n2.ssh("nft list table inet muster-routing")).not.toContain("nfproto");
     });
 
     test("Docker and containerd stop only after Muster's containers", async () => {

@@ -1,5 +1,6 @@
 /** Reads the machine's firewall rules, and finds the files from which a boot loads them. Changes nothing. */
 import { existsSync, readFileSync } from "node:fs";
+import * as v from "valibot";
 import type { MachineFacts, NeededPort, RuleFile } from "../machine-facts.ts";
 import { tryProgram } from "../try-program.ts";
 import { isIptablesChain } from "./allow-commands.ts";
@@ -8,6 +9,13 @@ import { iptablesEntries } from "./iptables-rules.ts";
 
 /** The prefix of Muster's own nftables tables, which do not count as a firewall. */
 const ownTables = "muster";
+/** The last rule of the agent's routing guard, in the JSON of `nft`. */
+const guardCounter = v.object({
+  rule: v.object({
+    table: v.literal("muster-routing"),
+    expr: v.tuple([v.object({ counter: v.object({ packets: v.number() }) })]),
+  }),
+});
 
 /** The files of Debian, Red Hat and Arch, each with the service that loads it. */
 const bootFiles = {
@@ -28,7 +36,7 @@ const bootFiles = {
 export async function gatherFirewall(
   needed: readonly NeededPort[],
   forwardChains: readonly string[],
-): Promise<Pick<MachineFacts, "closedPorts" | "firewall">> {
+): Promise<Pick<MachineFacts, "closedPorts" | "firewall" | "unroutedPackets">> {
   const [listed, ipv4, ipv6] = await Promise.all([
     outputOf(["nft", "--json", "list", "ruleset"]),
     outputOf(["iptables-save"]),
@@ -51,7 +59,10 @@ export async function gatherFirewall(
     : ipv6.includes(":ufw6-user-input ")
       ? "on"
       : "ipv4-only";
-  return { closedPorts, firewall: { ufw, ruleFiles, hasSystemd } };
+  const [unroutedPackets] = [native]
+    .flat()
+    .flatMap((entry) => (v.is(guardCounter, entry) ? entry.rule.expr[0].counter.packets : []));
+  return { closedPorts, firewall: { ufw, ruleFiles, hasSystemd }, unroutedPackets };
 }
 
 async function ruleFileOf(chain: string): Promise<RuleFile | undefined> {

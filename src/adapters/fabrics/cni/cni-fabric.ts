@@ -89,8 +89,10 @@ export class CniFabric implements Fabric {
     try {
       // Replicas with a `networkMode` get no CNI interface: with host networking they need none, and an
       // isolated replica must not get another route out.
-      if (spec.networkMode === undefined) await this.#serialize(spec.id, () => this.#add(endpoint));
-      return endpoint;
+      if (spec.networkMode !== undefined || this.#options.network === undefined) return endpoint;
+      await this.#serialize(spec.id, () => this.#add(endpoint));
+      // A repeated attach reconciles the host, whose routing guard must admit the plugins' new links.
+      return await this.#ports.fabric.attach(spec);
     } catch (error) {
       await this.detach(spec.id).catch((left: unknown) => {
         this.#ports.log.warn("could not clean up an endpoint after a failed attach", {

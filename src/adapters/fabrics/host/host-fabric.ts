@@ -65,6 +65,8 @@ export interface HostFabricOptions {
   readonly ipv4Ranges: readonly string[];
   /** Path of the machine's resolv.conf(5). */
   readonly resolverPath: string;
+  /** Whether the forwarding that Muster enables may also route between the machine's networks. Default: `off`. */
+  readonly routing?: "on" | "off";
 }
 
 export const hostFabricDefaults = {
@@ -111,7 +113,7 @@ export class HostFabric implements Fabric {
       );
     const spec = { ...requested, ipv6: canonicalIpv6(requested.ipv6) };
     const kernel = this.managed.kernel();
-    this.managed.prepareMachine();
+    await this.managed.prepareMachine();
     const before = this.#records.get(spec.id);
     if (before !== undefined) {
       if (matchesSpec(before, spec) && isIntact(before, kernel)) {
@@ -144,7 +146,8 @@ export class HostFabric implements Fabric {
       kernel.wiring.wire(record, mtuBytes);
       if (record.networkMode === "host")
         await kernel.namespaces.within(record.networkNamespace, () => runNft(hostNetworkRules(this.#key)));
-      await Promise.all([published, this.managed.serveDns(kernel)]);
+      // The removal of the last endpoint may have disabled forwarding before the record was stored.
+      await Promise.all([published, this.managed.serveDns(kernel), this.managed.prepareMachine()]);
       this.managed.upkeep.scheduleNext();
       return endpointOf(record);
     } catch (error) {

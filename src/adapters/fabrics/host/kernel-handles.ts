@@ -21,6 +21,7 @@ import { NodeTable } from "./node-table.ts";
 import { interfaceGroup, interfacePrefix, tableName } from "./kernel-names.ts";
 import { PacketFilter } from "./kernel/packet-filter.ts";
 import { PortClaims } from "./endpoints/port-claims.ts";
+import { RoutingGuard } from "./routing-guard.ts";
 import type { NetfilterAccess } from "./services/managed-table.ts";
 import type { Protocol } from "../../../model/network/protocol.ts";
 
@@ -36,6 +37,7 @@ export interface KernelHandlesOptions {
   readonly statePath: string;
   readonly closedPorts: readonly number[];
   readonly resolverPath: string;
+  readonly routing?: "on" | "off";
 }
 
 export interface KernelHandles {
@@ -49,6 +51,7 @@ export interface KernelHandles {
   readonly wiring: EndpointWiring;
   readonly table: NodeTable;
   readonly claims: PortClaims;
+  readonly guard: RoutingGuard;
   /**
    * Returns true if links, addresses, routes or rules changed in the host or the fabric since the last call.
    */
@@ -98,6 +101,7 @@ export function openKernelHandles(
     table,
     wiring: new EndpointWiring({ ...ports, space }, { key }),
     claims: new PortClaims({ libc, packetFilter }, { table: tableName(key) }),
+    guard: new RoutingGuard(machine, packetFilter, options.routing),
     // No short-circuit: both sockets must be drained, or old notifications would be reported by the next
     // call.
     // A floating IP is renewed every second, which must not cause a full comparison each time.

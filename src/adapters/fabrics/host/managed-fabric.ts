@@ -14,7 +14,6 @@ import { unavailable } from "./fabric-failure.ts";
 import { HostHolds } from "./holds/host-holds.ts";
 import type { OverlayAddresses, OverlayAddressesFile } from "./overlay-addresses.ts";
 import { openKernelHandles, type KernelHandles, type KernelHandlesOptions } from "./kernel-handles.ts";
-import { enableForwarding } from "./kernel/sysctls.ts";
 import { addAddress, addIfMissing } from "../../../linux/network/routing.ts";
 import { uplinkMtuBytes } from "./kernel/uplink.ts";
 import { repairEach } from "./repair-steps.ts";
@@ -97,25 +96,15 @@ export class ManagedFabric {
   }
 
   /** Enables IP forwarding, which only a machine with replicas needs. Throws FabricError. */
-  prepareMachine(): void {
-    if (this.#isForwarding) return;
-    try {
-      const changed = enableForwarding();
-      if (changed.length > 0)
-        this.#ports.log.info("enabled IP forwarding for replicas", {
-          settings: changed.join(" "),
-        });
-      this.#isForwarding = true;
-    } catch (error) {
-      throw unavailable(error);
-    }
+  async prepareMachine(): Promise<void> {
+    if (!this.#isForwarding) await this.upkeep.run(async () => void (await this.#forward(true)));
   }
 
   /** Creates the fabric for the overlay. The fabric is kept at least until `settle` is called. */
   async prepare(): Promise<void> {
     const kernel = this.kernel();
-    this.prepareMachine();
     await this.upkeep.run(async () => {
+      await this.#forward(true);
       this.#isExpected = true;
       await kernel.space.waitForRemoval();
       kernel.space.ensure(this.#mtuBytes(kernel));
@@ -220,9 +209,22 @@ export class ManagedFabric {
     return records.all().length > 0 || this.#isExpected || place.place !== undefined;
   }
 
-  /** Removes the host's nftables table and the fabric if nothing needs them. */
+  /** Enables IP forwarding or repairs it, and returns a description of each repair. Throws FabricError. */
+  async #forward(haveLinksChanged: boolean): Promise<readonly string[]> {
+    const { guard } = this.kernel();
+    const changes = await guard.enable(haveLinksChanged).catch((error: unknown) => {
+      throw unavailable(error);
+    });
+    if (this.#isForwarding) return changes;
+    this.#isForwarding = true;
+    if (changes.length > 0)
+      this.#ports.log.info("enabled IP forwarding for replicas", { changes: changes.join("; ") });
+    return [];
+  }
+
+  /** Removes the host's nftables tables and the fabric, and disables forwarding, if nothing needs them. */
   async #remove(): Promise<void> {
-    const { space, table } = this.kernel();
+    const { space, table, guard } = this.kernel();
     if (this.#isNeeded) return;
     await table.drop();
     await this.holds.reconcile();
@@ -230,13 +232,16 @@ export class ManagedFabric {
     if (this.#isNeeded) return;
     await this.#ports.names?.leave();
     await space.remove();
+    if (this.#isNeeded) return;
+    this.#isForwarding = false;
+    await guard.release();
   }
 
   async #repair(): Promise<readonly string[] | undefined> {
     if (this.#kernel === undefined) return undefined;
     if (!this.#isNeeded) {
       await this.#remove();
-      return undefined;
+      return this.#kernel?.guard.isActive === true ? [] : undefined;
     }
     const kernel = this.#kernel;
     const { space, table } = kernel;
@@ -248,6 +253,7 @@ export class ManagedFabric {
     const namespaceRepairs = isDue ? space.ensure(this.#mtuBytes(kernel)) : [];
     return repairEach([
       () => namespaceRepairs,
+      () => this.#forward(isDue),
       () => this.#restoreSettings(kernel),
       () => space.repairFilter(),
       () => table.repair(),
@@ -268,9 +274,8 @@ export class ManagedFabric {
    * kernel sends no notification for most sysctl changes, such as by `sysctl --system`.
    */
   #restoreSettings({ veth, space }: KernelHandles): readonly string[] {
-    const ofMachine = [...(this.#isForwarding ? enableForwarding() : []), ...veth.restoreSettings()];
     return [
-      ...ofMachine.map((setting) => `the machine's setting ${setting}`),
+      ...veth.restoreSettings().map((setting) => `the machine's setting ${setting}`),
       ...space.restoreSettings().map((setting) => `the fabric's setting ${setting}`),
     ];
   }

@@ -260,6 +260,11 @@ const entries = {
     help: '"auto" and "on" require WireGuard for replica traffic between machines; "off" allows plain traffic with the machines that also allow it (default: auto)',
     choices: encryptionUses,
   }),
+  routing: scalarSetting("on or off", parseOnOff, {
+    flag: "--routing <mode>",
+    help: "let the IP forwarding that the agent enables route between all networks, such as for a VPN (default: off)",
+    choices: ["on", "off"],
+  }),
   replicaRange: scalarSetting("a range such as 172.20.0.0/14", parseReplicaRange, {
     flag: "--replica-range <range>",
     help: "IPv4 range for replicas; each machine takes 512 addresses (default: 10.208.0.0/12)",

@@ -51,6 +51,7 @@ const defaults = () =>
     oldLogsSize: 1024 ** 3,
     layerSharing: "on",
     standbyImages: "on",
+    routing: "off",
     // A lab machine has a private /run, so these defaults never reach the daemons of the lab's host.
     containerdSocket: "/run/containerd/containerd.sock",
     dockerSocket: "/run/docker.sock",

@@ -11,7 +11,7 @@ import { shortId } from "../../../model/ids.ts";
 import type { RunningNode } from "../../../node/compose.ts";
 import type { UpConfig } from "../agent/up-config.ts";
 import { selfCommand } from "../self-command.ts";
-import { quoted } from "./service-unit.ts";
+import { dockerDropIn, quoted } from "./service-unit.ts";
 
 interface AgentSettings {
   readonly socketPath: string;
@@ -55,6 +55,19 @@ export async function registerHaltUnit({ scopes, api }: RunningNode, settings: A
   await run(...haltUnitCommand({ unit, command: selfCommand(), recordPath, scopes, service }));
   // The order is meant for the stop. The start must not wait for Docker, the network or cloud-init.
   await run("systemctl", "start", "--job-mode=ignore-dependencies", unit);
+  if (service !== undefined && renewDockerDropIn(service)) await run("systemctl", "daemon-reload");
+}
+
+/**
+ * Replaces an old drop-in for Docker, which enables forwarding without the routing guard. An upgrade of the single binary
+ * leaves that file in place. Returns true if the file changed.
+ */
+export function renewDockerDropIn(service: string, units = "/etc/systemd/system"): boolean {
+  const path = `${units}/docker.service.d/${service}.conf`;
+  if (!existsSync(path) || !readFileSync(path, "utf8").includes("echo 1 >/proc/sys/net/ipv4/ip_forward"))
+    return false;
+  writeFileSync(path, dockerDropIn(service, selfCommand()));
+  return true;
 }
 
 /**

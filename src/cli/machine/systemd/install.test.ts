@@ -55,7 +55,7 @@ test("install is idempotent, and uninstall removes the unit", async () => {
   });
   expect(statSync(unit).mode & 0o777).toBe(0o644);
   const dropIn = join(directory, "docker.service.d/muster.service.conf");
-  expect(readFileSync(dropIn, "utf8")).toEndWith("ip_forward' muster.service\n");
+  expect(readFileSync(dropIn, "utf8")).toMatch(/ muster\.service .+ internal-forward\n$/);
   expect(JSON.parse((await muster("install", ...words)).out)).toMatchObject({ changed: false });
   // Skip this part on a host with systemd, which does not know this unit's name.
   if (!existsSync("/run/systemd/system")) {

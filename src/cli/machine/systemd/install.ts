@@ -252,7 +252,7 @@ async function install(
   try {
     if (proxy !== "") await replaceFile(proxyFileOf(path), proxy, 0o600);
     if (changed) await replaceFile(path, unit, 0o644);
-    await replaceFile(dockerDropInOf(path), dockerDropIn(nameOf(path)), 0o644);
+    await replaceFile(dockerDropInOf(path), dockerDropIn(nameOf(path), selfCommand()), 0o644);
   } catch (error) {
     throw new ProblemError(
       {

@@ -85,10 +85,10 @@ export function upArgumentsOf(unit: string): readonly string[] | undefined {
  * published ports would depend on which service starts first. `Before=docker.service` in the agent's unit would form
  * a cycle with a user's `After=docker.service`, and systemd would then skip one of the two at boot.
  */
-export function dockerDropIn(service: string): string {
+export function dockerDropIn(service: string, command: readonly string[]): string {
   return `# Enables IP forwarding for Muster's published ports before Docker starts.
 [Service]
-ExecStartPre=-/bin/sh -c '! systemctl --quiet is-enabled "$$0" || echo 1 >/proc/sys/net/ipv4/ip_forward' ${quoted(service)}
+ExecStartPre=-/bin/sh -c '! systemctl --quiet is-enabled "$$0" || exec "$$@"' ${[service, ...command, "internal-forward"].map(quoted).join(" ")}
 `;
 }
 

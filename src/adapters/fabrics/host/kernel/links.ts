@@ -13,6 +13,7 @@ export const linkAttribute = {
   mac: 1,
   name: 3,
   mtu: 4,
+  master: 10,
   info: 18,
   group: 27,
   namespace: 28,

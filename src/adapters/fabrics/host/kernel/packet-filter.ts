@@ -94,6 +94,11 @@ export class PacketFilter {
     return this.#stopping.chains;
   }
 
+  hasRules(table: string): boolean {
+    const name = attribute(1, cString(table));
+    return this.#socket.list(`list the rules of ${table}`, getRule, family(familyInet), name).length > 0;
+  }
+
   hasTable(table: string): boolean {
     const name = attribute(1, cString(table));
     return this.#socket.query(`find table ${table}`, getTable, family(familyInet), name) !== undefined;

@@ -57,33 +57,40 @@ export class WatchedSysctls {
   }
 }
 
-/**
- * Enables IP forwarding, keeping routes learned from router advertisements. Returns the changed sysctls, such
- * as `ipv4/ip_forward=1`. Throws if the kernel has no IPv6.
- */
-export function enableForwarding(): readonly string[] {
-  if (!existsSync(`${settings}/ipv6/conf/all/forwarding`))
+const forwarding = { 4: "ipv4/ip_forward", 6: "ipv6/conf/all/forwarding" } as const;
+
+/** Throws if the kernel has no IPv6. */
+export function isForwardingOn(version: 4 | 6): boolean {
+  if (!existsSync(`${settings}/${forwarding[version]}`))
     throw new Error(
       "IPv6 is disabled in this machine's kernel; boot without ipv6.disable=1, or load the ipv6 module",
     );
-  const changed: string[] = [];
-  const set = (name: string, value: string): void => {
-    writeSysctl(name, value);
-    changed.push(`${name}=${value}`);
-  };
-  if (!isSet("ipv4/ip_forward")) set("ipv4/ip_forward", "1");
-  if (isSet("ipv6/conf/all/forwarding")) return changed;
-  // With forwarding enabled, the kernel drops advertised default routes unless `accept_ra` is 2. `default` is
-  // skipped, because the creator of a new interface should decide its setting.
-  for (const link of readdirSync(`${settings}/ipv6/conf`))
-    if (!["all", "default", "lo"].includes(link) && isSet(`ipv6/conf/${link}/accept_ra`))
-      set(`ipv6/conf/${link}/accept_ra`, "2");
-  set("ipv6/conf/all/forwarding", "1");
-  return changed;
+  return readSysctl(forwarding[version]) !== "0";
 }
 
-function isSet(name: string): boolean {
-  return readSysctl(name) === "1";
+/**
+ * Enables IP forwarding, keeping routes learned from router advertisements. Returns the changed sysctls, such
+ * as `ipv4/ip_forward=1`.
+ */
+export function enableForwarding(version: 4 | 6): readonly string[] {
+  const set = (name: string, value: string): string => {
+    writeSysctl(name, value);
+    return `${name}=${value}`;
+  };
+  // With forwarding enabled, the kernel drops advertised default routes unless `accept_ra` is 2. `default` is
+  // skipped, because the creator of a new interface should decide its setting.
+  const advertised = (version === 6 ? readdirSync(`${settings}/ipv6/conf`) : [])
+    .filter((link) => !["all", "default", "lo"].includes(link))
+    .map((link) => `ipv6/conf/${link}/accept_ra`)
+    .filter((name) => readSysctl(name) === "1");
+  return [...advertised.map((name) => set(name, "2")), set(forwarding[version], "1")];
+}
+
+export function disableForwarding(version: 4 | 6): void {
+  // The kernel turns this sysctl on together with `ip_forward=0`.
+  const redirects = readSysctl("ipv4/conf/all/accept_redirects");
+  writeSysctl(forwarding[version], "0");
+  writeSysctl("ipv4/conf/all/accept_redirects", redirects);
 }
 
 export function readSysctl(name: string): string {
