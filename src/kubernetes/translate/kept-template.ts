@@ -13,6 +13,7 @@ import { idOf, keyOf, type Diagnostic, type KubernetesObject } from "../object.t
 import { tokenLabel } from "./names.ts";
 import type { KeptSpec } from "./translation.ts";
 import type { Workload } from "./workload.ts";
+import { withoutEmptyReach } from "../../model/network/destinations.ts";
 
 /** The fields of a pod that are translated into the template. Others decide the placement, for example. */
 const templateFields = [
@@ -46,7 +47,7 @@ export function withKeptTemplate(
   { spec, isUnversioned }: KeptSpec,
   configs: ReadonlyMap<string, OwnConfig>,
 ): DeploymentSpec {
-  const { ownConfigs: stored = [], ...rest } = withoutDocument(spec.template);
+  const { ownConfigs: stored = [], ...rest } = withoutDocument(withoutEmptyReach(spec).template);
   const ownConfigs = stored.flatMap((one) =>
     one.registry === undefined ? (configs.get(one.name) ?? one) : [],
   );
