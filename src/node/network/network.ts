@@ -15,7 +15,6 @@ import type { Advised } from "../../model/problems/advice.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { EncryptionMode } from "../../model/network/encryption.ts";
-import { areSameWarnings } from "../../model/usage/warnings.ts";
 import type { PortSpec } from "../../model/deployment/spec.ts";
 import type {
   OtherBlocks,
@@ -58,7 +57,7 @@ const firstContactPollMs = 250;
 export class Network {
   readonly names: FollowedNames;
   readonly nat: NatTraversal;
-  readonly paths = new PathMonitor();
+  readonly paths: PathMonitor;
   /** Both are undefined with a full view. */
   readonly tunnels: Tunnels | undefined;
   readonly #aliasIndex: AliasIndex | undefined;
@@ -132,7 +131,13 @@ export class Network {
     this.#blocks = new KnownBlocks(ports);
     this.#hosts = new HostAddresses({ clock, lookUp: machineNetwork.lookUp, changed });
     this.#peers = new PeerTable({ hosts: this.#hosts, learned: (blocks) => this.#blocks.write(blocks) }, id);
-    this.nat = new NatTraversal(ports, () => this.#resyncPeers());
+    const peersChanged = (): void => {
+      this.#arePeersSynced = false;
+      this.fleetChanged();
+    };
+    this.nat = new NatTraversal(ports, peersChanged);
+    const parts = { own: this.#own, table: this.#peers, nat: this.nat, peersChanged };
+    this.paths = new PathMonitor({ ...ports, ...parts, isUsed: (node) => this.tunnels?.has(node) ?? true });
     this.#clientWaits = new ClientWaits({
       clock,
       expired: (deployment) => {
@@ -281,11 +286,6 @@ export class Network {
     void this.#passes.changed();
   }
 
-  #resyncPeers(): void {
-    this.#arePeersSynced = false;
-    this.fleetChanged();
-  }
-
   get encryption(): EncryptionMode {
     return this.#own.encryption;
   }
@@ -382,7 +382,7 @@ export class Network {
     );
     const changed = unresponsive.symmetricDifference(this.#unresponsive);
     this.#unresponsive = unresponsive;
-    this.paths.deadline = this.#ports.clock.now();
+    this.paths.changed();
     this.#cutOffChanged(changed);
     await this.#passes.changed();
   }
@@ -444,30 +444,13 @@ export class Network {
       if (this.#hasBegun) await attempt(() => this.#own.gossipKey());
       await attempt(() => this.#syncRules());
       if (this.#hasBegun) await attempt(() => this.#services.sync());
-      if (this.#hasBegun) await attempt(() => this.#observePaths());
+      if (this.#hasBegun) await attempt(() => this.nat.observe().then(() => this.paths.observe()));
       if (failure === "") await attempt(() => this.#cleanup.runIfDue());
     }
     if (failure !== "" && failure !== this.#failure)
       logger.warn("failed to configure the overlay network; retrying", { error: failure });
     this.#failure = failure;
     return failure === "" ? this.#deadline() : clock.now() + retryMs;
-  }
-
-  async #observePaths(): Promise<void> {
-    const { clock, overlay, membership, warningsChanged } = this.#ports;
-    await this.nat.observe();
-    if (clock.now() < this.paths.deadline) return;
-    this.paths.deadline = Infinity;
-    const { paths = [] } = await overlay.view();
-    if (this.#own.recordPaths(paths, this.#peers.modes)) this.#resyncPeers();
-    // A member at the edge of a partial view may not have this node in its own view.
-    const direct = this.#syncedPeers
-      .filter(({ node, nat }) => nat === undefined && (this.tunnels?.has(node) ?? true))
-      .flatMap(({ node }) => membership.record(node) ?? []);
-    const { warnings } = this.paths;
-    this.paths.observe(clock.now(), paths, direct, this.encryption === "inherited");
-    this.nat.setIsolated(this.paths.isIsolated);
-    if (!areSameWarnings(warnings, this.paths.warnings)) warningsChanged();
   }
 
   async #syncRules(): Promise<void> {
@@ -498,7 +481,7 @@ export class Network {
     const { clock, membership, namespaces, gossip, discovery } = this.#ports;
     const { id } = this.#options;
     this.#isFleetDirty = false;
-    this.paths.deadline = clock.now();
+    this.paths.changed();
     const members = discovery.sample().map((member): MemberRecord => withEffectiveStatus(member, id));
     // `isSettled` is false until this node has contacted its fleet or has stopped waiting for contact. While
     // it is false, the list of the fleet's members is incomplete.
@@ -570,14 +553,7 @@ export class Network {
   }
 
   #deadline(): Instant {
-    const parts: { readonly deadline: Instant | undefined }[] = [
-      this.#own,
-      this.#hosts,
-      this.#cleanup,
-      this.#services,
-      this.nat,
-    ];
-    if (this.#hasBegun) parts.push(this.paths);
+    const parts = [this.#own, this.#hosts, this.#cleanup, this.#services, this.nat, this.paths];
     return Math.min(this.#recheckAt, ...parts.map(({ deadline }) => deadline ?? Infinity));
   }
 }
