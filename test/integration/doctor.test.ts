@@ -97,7 +97,7 @@ describe.if(runsHere)("doctor", () => {
   });
 
   const hintFor = async (check: string): Promise<string | undefined> => {
-    const { stderr: report } = await doctor();
+    const { stderr: report } = await doctor({ MUSTER_ENCRYPTION: "off" });
     const found = JSON.stringify(report).match(new RegExp(`\\{"check":"${check}"[^{}]*\\}`))?.[0];
     const finding: unknown = JSON.parse(found ?? "null");
     if (typeof finding !== "object" || finding === null) throw new Error(`nothing about ${check}`);

@@ -14,7 +14,7 @@ function advised(
 ) {
   const saved = `*filter\n:INPUT DROP [0:0]\n${accepted.map((match) => `-A INPUT ${match} -j ACCEPT\n`).join("")}COMMIT\n`;
   const rules = { nftables: [...iptablesEntries("ip", saved), ...iptablesEntries("ip6", saved)] };
-  const tunnels = { plain: 7441, encrypted: undefined };
+  const tunnels = { plain: 7441, encrypted: 51_820 };
   const blockages = neededPorts({ listen: "[::]:7440", ...listeners }, tunnels, {
     ...withoutAgent,
     ...agent,
@@ -22,7 +22,7 @@ function advised(
   return allowAdvice(blockages, { ufw: "on", ruleFiles: new Map(), hasSystemd: true }).split("\n").slice(1);
 }
 
-const peers = ["ufw allow 7440/tcp", "ufw allow 7440/udp", "ufw allow 7441/udp"];
+const peers = ["ufw allow 7440/tcp", "ufw allow 7440/udp", "ufw allow 51820/udp"];
 const copies = "ufw allow in on mstr-+ to any port 10809:11808 proto tcp";
 const network = {
   ...{ node: "1", nodeName: "n1", block: "10.208.0.0/23", encryption: "none", mtuBytes: 1_450 },
@@ -64,4 +64,11 @@ test("a WebSocket listener replaces the agent's port, and a loopback listener ne
     "ufw allow 7480/tcp",
     copies,
   ]);
+});
+
+test("the port of plain VXLAN is advised only for a machine that uses it", () => {
+  const vxlan = "ufw allow 7441/udp";
+  expect(advised([], { network })).not.toContain(vxlan);
+  expect(advised([], {}, { encryption: "off" })).toContain(vxlan);
+  expect(advised([], { network: { ...network, plain: [{ peer: "n2", reason: "" }] } })).toContain(vxlan);
 });

@@ -4,9 +4,10 @@ import { machineHosts } from "../../model/fleet/websocket-address.ts";
 import { copyPorts } from "../../model/network/copy-ports.ts";
 import type { AgentFacts, NeededPort } from "../machine-facts.ts";
 
-/** The agent's listen addresses, as `host:port`. */
+/** The settings that decide which ports the agent needs. Listen addresses have the form `host:port`. */
 export interface Listeners {
   readonly listen: string;
+  readonly encryption?: "auto" | "on" | "off";
   readonly metricsListen?: string;
   readonly webSocket?: {
     readonly isOnly: boolean;
@@ -16,7 +17,7 @@ export interface Listeners {
 }
 
 export function neededPorts(
-  { listen, metricsListen, webSocket }: Listeners,
+  { listen, encryption, metricsListen, webSocket }: Listeners,
   tunnels: { readonly plain: number; readonly encrypted: number | undefined },
   agent: AgentFacts,
 ): readonly NeededPort[] {
@@ -25,11 +26,12 @@ export function neededPorts(
   const webSocketPort = webSocket?.url === undefined ? externalPort(webSocket?.listen) : undefined;
   // A node outside the overlay serves no DNS, so its replicas may query the machine's resolver.
   const dnsPort = agent.network !== undefined && agent.network.block === undefined ? 53 : undefined;
+  const isPlain = encryption === "off" || (agent.network?.plain ?? []).length > 0;
   const own = [
     { protocol: "tcp", port: agentPort, use: "agents" },
     { protocol: "udp", port: agentPort, use: "agents" },
     { protocol: "tcp", port: webSocketPort, use: "agents, WebSocket" },
-    { protocol: "udp", port: tunnels.plain, use: "replicas", isUntracked: true },
+    { protocol: "udp", port: isPlain ? tunnels.plain : undefined, use: "replicas", isUntracked: true },
     { protocol: "udp", port: tunnels.encrypted, use: "replicas, encrypted" },
     { protocol: "tcp", port: externalPort(metricsListen), use: "metrics", isFromFabric: true },
     { protocol: "tcp", port: dnsPort, use: "DNS", isFromFabric: true },

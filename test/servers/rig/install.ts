@@ -16,10 +16,10 @@ export function tutorialBlocks(): ReadonlyMap<string, readonly string[]> {
   return new Map(sections.filter(([, blocks]) => blocks.length > 0));
 }
 
-/** Enables ufw, with a rule for ssh and the tutorial's rules. */
+/** Enables ufw, with the tutorial's rules, and with rules for ssh and for `encryption: off`. */
 export async function enableUfw(system: System): Promise<void> {
   const rules = defined(tutorialBlocks().get("Open the firewall")?.[0], "the tutorial's ufw rules");
-  await system.ssh(`ufw allow 22/tcp\n${rules}ufw --force enable`);
+  await system.ssh(`ufw allow 22/tcp\nufw allow 7441/udp\n${rules}ufw --force enable`);
 }
 
 /** Installs a package on a prepared system, with the rig's registry as the mirror of docker.io. Starts no agent. */
