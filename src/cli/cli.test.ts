@@ -219,7 +219,7 @@ describe("deployments", () => {
     expect(first).toEqual({
       code: 0,
       out: "default/my-app: accepted, 1 replica\n",
-      errors: alone("default/my-app"),
+      errors: `${alone("default/my-app")}note: default/my-app: private port 8080; to admit clients from the Internet, write -p 0.0.0.0:8080:80\n`,
     });
     const view = JSON.parse((await muster(["inspect", "my-app", "--json"])).out);
     expect(view.spec.template).toEqual(
@@ -546,7 +546,7 @@ describe("read-only commands", () => {
     await muster(["run", "nginx", "-p", "8080:80", "-p", "53:53/udp", "--wait"]);
     await muster(["run", "redis", "--wait"]);
     expect((await muster(["ps"])).out).toMatch(
-      /NODES +PORTS +STATUS\ndefault +nginx .* n1 +53\/udp,8080 +ok\ndefault +redis .* n1 +- +ok\n$/,
+      /NODES +PORTS +STATUS\ndefault +nginx .* n1 +53\/udp\(private\),8080\(private\) +ok\ndefault +redis .* n1 +- +ok\n$/,
     );
   });
 

@@ -101,13 +101,8 @@ describe.each(Object.entries(recording))("objects of %s", (version, { stored, re
   test("a reconciliation replaces no pod, and writes the same specs as the last release", async () => {
     expect(await replacedBy(() => reconcile(client, "shop"))).toEqual([]);
     for (const spec of reconciled.specs) {
-      // The ports of the LoadBalancer are stated as public.
-      const exposure =
-        spec.name === "web" ? { "32285/tcp": "public" as const, "80/tcp": "public" as const } : {};
-      expect(withoutEmptyReach((await view(spec.name)).spec)).toEqual({
-        ...(await client.sealed(spec)),
-        exposure,
-      });
+      const { exposure: _exposure, ...stored } = withoutEmptyReach((await view(spec.name)).spec);
+      expect(stored).toEqual(await client.sealed(spec));
     }
   });
 

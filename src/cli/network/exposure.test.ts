@@ -8,6 +8,8 @@ import { MusterClient } from "../../client/muster-client.ts";
 import { versionTag } from "../../model/deployment/spec-version.ts";
 import { exposuresOf } from "../../model/network/exposure.ts";
 import { confined } from "../../model/permissions/confinement.ts";
+import { openObjectStore } from "../../kubernetes/objects/object-store.ts";
+import { defined } from "../../model/assert.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -118,6 +120,35 @@ describe("a new port", () => {
   });
 });
 
+test("a LoadBalancer's port is public on the workload that its selector switches to, from the first write", async () => {
+  const workload = (name: string) =>
+    `{apiVersion: apps/v1, kind: Deployment, metadata: {name: ${name}}, spec: {selector: {matchLabels: {a: ${name}}}, template: {metadata: {labels: {a: ${name}}}, spec: {containers: [{name: a, image: web}]}}}}`;
+  const service = (name: string) =>
+    `{apiVersion: v1, kind: Service, metadata: {name: lb}, spec: {type: LoadBalancer, selector: {a: ${name}}, ports: [{port: 6500}]}}`;
+  await succeeds("apply -n s -f -", [workload("blue"), workload("green"), service("blue")].join("\n---\n"));
+  await succeeds("apply -n s -f -", service("green"));
+  expect(await clientsOf("green", "s")).toMatchObject({ "6500/tcp": "public" });
+  expect(await succeeds("events green -n s")).not.toContain("port 6500/tcp public");
+});
+
+test("an annotation opens the node port of a workload with host access", async () => {
+  const service = (annotations: string) =>
+    `{apiVersion: v1, kind: Service, metadata: {name: h, annotations: {${annotations}}}, spec: {type: NodePort, selector: {a: h}, ports: [{port: 1, nodePort: 30700}]}}`;
+  const workload =
+    "{apiVersion: apps/v1, kind: Deployment, metadata: {name: h}, spec: {selector: {matchLabels: {a: h}}, template: {metadata: {labels: {a: h}}, spec: {hostPID: true, containers: [{name: a, image: web}]}}}}";
+  await succeeds("apply -n h -f -", `${workload}\n---\n${service("")}`);
+  const store = openObjectStore(client, console.error);
+  const key = { namespace: "h", kind: "Service", name: "h" };
+  await store.write(key, (current) => {
+    const { object } = defined(current, "the Service");
+    return {
+      object: { ...object, metadata: { ...object.metadata, annotations: { "muster/public": "true" } } },
+    };
+  });
+  await store.close();
+  expect(await clientsOf("h", "h")).toEqual({ "30700/tcp": "public" });
+});
+
 describe("a port from before the upgrade", () => {
   test("is public during the upgrade, whatever its file says, and private is refused", () =>
     duringUpgrade(async () => {
@@ -159,6 +190,14 @@ describe("a port from before the upgrade", () => {
     await succeeds("rollout undo old --wait");
     expect(await clientsOf("old")).toEqual({ "6001/tcp": "private" });
   });
+});
+
+test("a renamed service takes over a port from before the upgrade", async () => {
+  const release = (name: string) =>
+    succeeds("apply --wait --prune --application a -n m -f -", manifest(name, '"6601:1"'));
+  await duringUpgrade(() => release("first"));
+  expect(await release("second")).toContain("public port 6601");
+  expect(await clientsOf("second", "m")).toEqual({ "6601/tcp": "kept" });
 });
 
 test("a rollback restores a removed public port, and closes a port that the newer version opened", async () => {

@@ -24,7 +24,7 @@ test("net shows each machine's replica address block and the unresponsive nodes"
     "-",
   ]);
   expect(rows[2]?.[3]).toBe("0.25 ms");
-  expect(rows).toHaveLength(5);
+  expect(rows.slice(4)).toEqual([["shop/web publishes 8080 (private)"], [""]]);
   const own = JSON.parse((await node.muster("net --node --json")).out);
   expect(own).toMatchObject({ nodes: [{ nodeName: "n1", block: rows[1]?.[2] }], unreachable: [] });
 });
@@ -50,6 +50,7 @@ test("net prints one line per problem", async () => {
     "n1: the fleet has no free address block left",
     "n1: port 8080/tcp is not forwarded to shop/web: it is in use by a program of this machine",
     "not responding: n2",
+    "shop/web publishes 8080 (private)",
     "",
   ]);
 });
@@ -63,7 +64,11 @@ test("a machine whose network is not set up yet is not reported as unencrypted",
   const looking = spyOn(node.agent.network, "view").mockResolvedValue({ ...view, nodes: starting });
   const { out } = await node.muster("net");
   looking.mockRestore();
-  expect(out.split("\n").slice(2)).toEqual(["n1: it is being set up", ""]);
+  expect(out.split("\n").slice(2)).toEqual([
+    "n1: it is being set up",
+    "shop/web publishes 8080 (private)",
+    "",
+  ]);
 });
 
 test("resolve shows the DNS answer, the deployment and the source of the data", async () => {

@@ -19,6 +19,7 @@ import { canonicalJson, documentKeyOf } from "./records.ts";
 import { helmReleasePrefix, type ChangeContext, type NamespaceSnapshot } from "./snapshot.ts";
 import type { ObjectRecord, StoredObject } from "./stored-object.ts";
 import { withoutEmptyReach } from "../../model/network/destinations.ts";
+import { publicAnnotation } from "../translate/node-ports.ts";
 
 export interface Surroundings {
   /** The workload after the change. */
@@ -95,7 +96,13 @@ export function sourceFields(
     ...(release === undefined ? [] : [`Secret.${helmReleasePrefix}${release}.v*`]),
   ];
   const own = specAmong([record.object, ...accepted.filter((one) => !isWorkload(one))], surroundings);
-  return { sources, ownDigest: digestOf(sources, canonicalJson({ ...own, replicas: undefined })) };
+  // A LoadBalancer was always public, so its digest from before `exposure` must stay valid.
+  const isStated = accepted.some(
+    ({ metadata: { name, annotations = {} } }) =>
+      publicAnnotation in annotations && sources.includes(`Service.${name}`),
+  );
+  const compared = { ...own, replicas: undefined, exposure: isStated ? own?.exposure : undefined };
+  return { sources, ownDigest: digestOf(sources, canonicalJson(compared)) };
 }
 
 /**

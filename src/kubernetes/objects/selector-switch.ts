@@ -7,6 +7,8 @@ import { placeOfSite } from "../../model/ingress/site.ts";
 import { aliasNamesOf } from "../../model/network/reach.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import type { DeploymentChange } from "./deployment-change.ts";
+import { withExposure, withStricterExposure } from "../../model/network/exposure.ts";
+import { asSupported } from "../../client/earlier-release.ts";
 
 /** Time for all nodes to learn of a new backend, before the old one is removed. With partial views, nodes poll. */
 const overlapMs = { full: 1_000, partial: 4_000 };
@@ -38,13 +40,15 @@ export async function addBeforeRemoving<Change extends DeploymentChange>(
     const hosts = hostItemsOf(spec).filter((item) =>
       claimsOfSpec(withHosts(spec, [item])).some(({ site }) => gained.has(placeOfSite(site))),
     );
-    const interim = {
+    const combined = {
       ...(hosts.length === 0 ? before.spec : withHosts(before.spec, [...hostItemsOf(before.spec), ...hosts])),
       aliasMaps: [
         ...(before.spec.aliasMaps ?? []),
         ...(spec.aliasMaps ?? []).filter(({ name }) => gained.has(name)),
       ].toSorted((a, b) => order(a.name, b.name)),
     };
+    const exposed = withStricterExposure(combined, before.spec, withExposure(spec, before.spec));
+    const interim = await asSupported(client, exposed);
     const written = await client.declare(interim, { createOnly: false, basis: before }).catch(ignoreRefusal);
     if (written !== undefined) rebased[index] = { ...change, before: { ...before, spec: interim } };
   }

@@ -7,6 +7,7 @@ import type { Protocol } from "../../model/network/protocol.ts";
 
 /** Lists the ports of a LoadBalancer that are also published under their own number, as in `80/tcp,53/udp`. */
 const publishedAnnotation = "muster/published-ports";
+export const publicAnnotation = "muster/public";
 
 const nodePortMin = 30_000;
 const nodePortMax = 32_767;
@@ -139,5 +140,5 @@ function withPorts(
 
 /** Returns the annotation by which a Service, or a workload with a `hostPort`, makes its ports public or private. */
 export function statedPublic(object: Field): Field<string> {
-  return object.as<ServiceObject>().get("metadata").get("annotations").get("muster/public");
+  return object.as<ServiceObject>().get("metadata").get("annotations").get(publicAnnotation);
 }

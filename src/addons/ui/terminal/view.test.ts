@@ -428,16 +428,17 @@ test("the list of machines shows the outages of an unreliable node", () => {
 test("at 80x24 the list has twelve rows, and ports and volumes come before the voters", () => {
   const fields: Partial<WatchedDeployment> = {
     ports: [{ container: 80, published: 8080, protocol: "tcp" }],
+    exposure: {},
     outline: { images: [], dataVolumes: ["data"], canOverlap: false },
   };
   const harness = new Harness([
     ...three,
     ...Array.from({ length: 20 }, (_, at) => deployment(`d${at}`, ["n1"], {}, fields)),
   ]);
-  expect(harness.lines.filter((line) => line.includes(":8080 volume data"))).toHaveLength(12);
-  expect(harness.text).toMatch(/running.*\nports +8080\nvolumes +data\nleader n1/);
+  expect(harness.lines.filter((line) => line.includes(":8080 (private) volume data"))).toHaveLength(12);
+  expect(harness.text).toMatch(/running.*\nports +8080 \(private\)\nvolumes +data\nleader n1/);
   expect(new ChangeReporter().changes(harness.state.fleet).at(-1)).toContain(
-    "port 8080; volume data; leader",
+    "port 8080 (private); volume data; leader",
   );
 });
 
