@@ -367,6 +367,16 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await by(binaryPath, fleet, second, "runs", "begin", "report", "--wait");
     });
 
+    test("accepts a public port through either agent, and refuses a private one", async () => {
+      for (const machine of [last, second]) {
+        const opened = await apply(binaryPath, machine, "opened", { ports: ["0.0.0.0:6001:1", "6002:2"] });
+        expect(opened).toMatchObject({ code: 0, errors: expect.stringContaining("public ports 6001, 6002") });
+        const closed = await apply(binaryPath, machine, "opened", { ports: ["private:6001:1", "6002:2"] });
+        expect(closed.errors).toContain(`has a private port, and ${last} runs an earlier release`);
+      }
+      await fleet.text(second, "delete", "opened", "--wait");
+    });
+
     test("restarts nothing when either version applies an unchanged Compose file", async () => {
       await applyProject(binaryPath, last);
       await applyProject(release, second);
@@ -392,6 +402,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await expectReads(binaryPath, last);
       const said = await fleet.client(first).declare(declared, { createOnly: false });
       expect(said.changed).toBe(false);
+      expect(await fleet.text(first, "ps")).toContain(`public since before the upgrade: port ${port};`);
       await applyProject(binaryPath, last);
       expect(containers()).toEqual(before);
     });
