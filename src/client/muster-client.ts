@@ -199,11 +199,10 @@ export class MusterClient {
    * and a file that the spec lists without content gets the content that is currently stored.
    */
   async sealed(spec: DeploymentSpec) {
-    return this.#json(
-      "POST /v1/deployments/:namespace/:name/sealed",
-      { key: spec, body: await asSupported(this, spec) },
-      { headers: protocolHeaders },
-    );
+    return this.#json("POST /v1/deployments/:namespace/:name/sealed", {
+      key: spec,
+      body: await asSupported(this, spec),
+    });
   }
 
   async dryRun(spec: DeploymentSpec) {
@@ -652,7 +651,7 @@ export class MusterClient {
   }
 
   #buffered<const R extends Route>(route: R, sent: RequestOf<R>, options: CallOptions = {}) {
-    const headers = { ...this.#headers, ...options.headers };
+    const headers = { ...protocolHeaders, ...this.#headers, ...options.headers };
     const all = { ...this.#untilInterrupted, ...options, headers, onStale: this.onStale };
     return bufferedRequest(this.#connector, route, sent, all);
   }

@@ -61,6 +61,13 @@ describe("a new deployment", () => {
     expect(await apply(manifest("plain", "reach: []"))).toContain("unchanged");
   });
 
+  test("has no empty list for a client of 0.5.0, which would include it in the hash", async () => {
+    for (const path of ["deployments", "deployments/default/plain"]) {
+      const text = await (await fetch(`http://muster/v1/${path}`, { unix: root.socketPath })).text();
+      expect([text.includes('"template"'), text.includes('"reach"')]).toEqual([true, false]);
+    }
+  });
+
   test("is closed before the first census, and so is its next version after an old machine joins", async () => {
     const spy = spyOn(node.agent.discovery, "behind");
     spy.mockImplementation((version) => (version > 6 ? [unconfirmedMachine] : []));

@@ -15,7 +15,7 @@ import { orderHeader, orderIn } from "../requests/order-header.ts";
 import { templateDocumentBytesMax } from "../../model/deployment/template-document.ts";
 import { ownConfigsBytesMax } from "../../model/storage/own-config.ts";
 import { checkpointOf } from "../../model/history/chain.ts";
-import { protocolHeader } from "../requests/protocol-header.ts";
+import { protocolHeader, viewFor } from "../requests/protocol-header.ts";
 import { verifyQuery } from "../requests/verify-query.ts";
 import { specSchema } from "../requests/spec-body.ts";
 import {
@@ -62,11 +62,12 @@ export const deploymentEndpoints = [
     needs: "look",
     summary: "List the deployments of one namespace or all namespaces",
     takes: query(listQuery),
+    headers: [protocolHeader],
     response: json("deployments"),
-    async handle({ api, given, onStale }) {
+    async handle({ api, given, headers, onStale }) {
       const listed = await api.deployments.list(given.namespace, given);
       const others = listed.map(withPlaceholders).map(freshnessCheck(api, onStale));
-      return others.map((view) => withProblems(view, { nowMs: Date.now(), others }));
+      return others.map((view) => withProblems(viewFor(headers, view), { nowMs: Date.now(), others }));
     },
   }),
   endpoint({
@@ -75,9 +76,10 @@ export const deploymentEndpoints = [
     needs: "look",
     summary: "Get a deployment",
     takes: noInput,
+    headers: [protocolHeader],
     response: json("deployment", { headers: (view) => ({ etag: versionTag(view) }) }),
-    async handle({ api, key, onStale }) {
-      const view = withPlaceholders(valueOf(await api.deployments.find(key)));
+    async handle({ api, key, headers, onStale }) {
+      const view = viewFor(headers, withPlaceholders(valueOf(await api.deployments.find(key))));
       return withProblems(freshnessCheck(api, onStale)(view), { nowMs: Date.now() });
     },
   }),
