@@ -73,6 +73,7 @@ test("a deployment's private flag is persisted once a full disk has space again"
     const reach = new KnownReach({
       ...ports,
       endpointsDriver: { follow: () => {}, unfollow: () => {} },
+      discovery: { isPartial: false },
       overlay: { setPrivateDeployments: async (names) => void (reported = names) },
     });
     await reach.start();

@@ -22,6 +22,8 @@ function networked(fabric: Fabric, { index }: SimulatedNode): Fabric {
     list: async () => (await fabric.list()).map(known),
     listeners: async (id) => fabric.listeners(id),
     families: async (id) => fabric.families(id),
+    setAccess: async (access) => fabric.setAccess(access),
+    setPrivatePorts: async (ports) => fabric.setPrivatePorts(ports),
     portHolder: async (place) => fabric.portHolder(place),
     close: async () => fabric.close(),
   };

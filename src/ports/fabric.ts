@@ -7,6 +7,7 @@
  * host. After the last `detach`, only changed kernel settings remain on the host.
  */
 import type { AddressFamily, ReplicaNetwork } from "../model/network/endpoints.ts";
+import type { EndpointAccess } from "../model/network/endpoint-access.ts";
 import type { HostPort } from "../model/network/host-port.ts";
 import type { NetworkMode, PortSpec } from "../model/deployment/spec.ts";
 import type { Holds } from "./holds.ts";
@@ -18,7 +19,7 @@ import type { Protocol } from "../model/network/protocol.ts";
  */
 export const replicaGateway = { ipv4: "169.254.1.1", ipv6: "fe80::1" } as const;
 
-export interface EndpointSpec {
+export interface EndpointSpec extends EndpointAccess {
   /** Matches `[a-z0-9][a-z0-9.-]{0,126}`. Unique on the node. */
   readonly id: string;
   /**
@@ -43,6 +44,13 @@ export interface EndpointSpec {
    * normal endpoint, but with `none` the containers do not join the endpoint's network namespace.
    */
   readonly networkMode?: NetworkMode;
+}
+
+export interface FleetAccess {
+  /** The addresses of the fleet's machines. They are private clients, and closed to endpoints without `machines`. */
+  readonly machines: readonly string[];
+  /** The ports of machines that every endpoint may connect to, besides DNS. */
+  readonly openPorts: readonly HostPort[];
 }
 
 export interface Endpoint {
@@ -77,6 +85,14 @@ export interface Fabric {
   attach(spec: EndpointSpec): Promise<Endpoint>;
   detach(id: string): Promise<void>;
   list(): Promise<readonly Endpoint[]>;
+  /** Replaces the previous value, or that of the previous agent run. Established connections are not affected. */
+  setAccess(access: FleetAccess): Promise<void>;
+  /**
+   * Sets the published ports that admit only private clients, by the endpoint's IPv6 address. The call applies to
+   * present and future endpoints. An endpoint that is not in the map keeps its ports, also across a restart. A port
+   * has the form that it has in a template, even with `anyPort` or host networking.
+   */
+  setPrivatePorts(ports: ReadonlyMap<string, readonly PortSpec[]>): Promise<void>;
   /**
    * Returns a user-facing description of whatever is using a host port, or undefined if the port is free to
    * publish. Ignores the processes of the endpoint `except`, whose cgroup names begin with that endpoint's

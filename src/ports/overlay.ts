@@ -167,6 +167,8 @@ export interface OverlayAlias {
 }
 
 export interface OverlayPort extends PortSpec {
+  /** The port admits only private clients, which include `FleetAccess.machines`. */
+  readonly isPrivate?: true;
   /** IPv4 connections go to this port of an alias. An alias has no IPv6 address. */
   readonly alias?: { readonly id: string; readonly port: number };
 }

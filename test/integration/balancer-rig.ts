@@ -11,6 +11,7 @@ import { FabricNamespace } from "../../src/adapters/fabrics/host/fabric-namespac
 import { fabricTableRules } from "../../src/adapters/fabrics/host/fabric-table.ts";
 import { heldAddresses } from "../../src/linux/network/routing.ts";
 import { interfaceGroup, machineLink, tableName } from "../../src/adapters/fabrics/host/kernel-names.ts";
+import { AccessSets } from "../../src/adapters/fabrics/host/access/access-sets.ts";
 import { Balancer, serviceRanges } from "../../src/adapters/fabrics/host/services/balancer.ts";
 import { writeSysctl } from "../../src/adapters/fabrics/host/kernel/sysctls.ts";
 import { netlinkFamily, NetlinkSocket } from "../../src/linux/network/netlink.ts";
@@ -69,6 +70,8 @@ export class BalancerRig {
     this.#leave = leave;
   }
 
+  readonly accessSets = new AccessSets({ records: { all: () => [] }, place: { place: undefined } });
+
   static async make(): Promise<BalancerRig> {
     const rig = new BalancerRig(await enterFreshNetwork());
     await rig.#wire();
@@ -91,6 +94,7 @@ export class BalancerRig {
         machine: {
           runNft,
           openNetlink: (family) => new NetlinkSocket(this.#libc, family),
+          accessSets: this.accessSets,
           deleteUdpConntrack: (port) => filter.deleteUdpConntrack(port, heldAddresses(node)),
         },
       },
@@ -209,6 +213,7 @@ export class BalancerRig {
         clock: new SystemClock(),
         libc: this.#libc,
         namespaces: this.#namespaces,
+        accessSets: this.accessSets,
         veth: new FabricVeth({ machine: machineSocket, lists, place: () => undefined }, { key }),
       },
       { path: this.fabric },
@@ -223,6 +228,7 @@ export class BalancerRig {
         interfaceGroup: interfaceGroup(key),
         closedPorts: [],
         loopbackResolver: undefined,
+        admitsReplicas: true,
       }),
     );
     await this.#make(this.neighbour);

@@ -234,7 +234,7 @@ describe.if(runsHere)("balancer", () => {
     await run("nft", "flush", "ruleset");
     const datagram = "udp-from 4000 10.99.0.1 8080";
     expect(await outside.request(datagram)).toEqual({ ECONNREFUSED: 1 });
-    expect(await balancer.reconcile()).toEqual([`rules of table ${table}`, `4 elements of table ${table}`]);
+    expect(await balancer.reconcile()).toEqual([`rules of table ${table}`, `5 elements of table ${table}`]);
     expect(await outside.request(datagram)).toEqual({ [`a ${neighbour.ipv4}`]: 1 });
     // A service that was removed while the rules were missing is not restored.
     const other = {

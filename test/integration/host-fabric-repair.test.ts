@@ -59,6 +59,7 @@ describe.if(canRun("host fabric repair", networkPrograms))("host fabric repair",
         },
         mtuBytes: () => undefined,
         replicasChanged: async () => {},
+        applyAccess: async () => {},
         close: async () => {},
       });
     });

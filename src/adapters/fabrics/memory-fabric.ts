@@ -11,6 +11,7 @@ import {
   type Endpoint,
   type EndpointSpec,
   type Fabric,
+  type FleetAccess,
   type Listener,
 } from "../../ports/fabric.ts";
 
@@ -33,6 +34,9 @@ export class MemoryNetwork {
   readonly foreignPorts = new Map<string, string>();
   /** Listening ports, by endpoint. */
   readonly listeners = new Map<string, readonly Listener[]>();
+  access: FleetAccess | undefined;
+  /** The private ports, by the endpoint's IPv6 address. */
+  privatePorts: ReadonlyMap<string, readonly PortSpec[]> = new Map();
   nextHost = 2;
   nextChosenPort = 20_000;
   /** The clock of the latest `MemoryFabric`, which timestamps the clients' packets. */
@@ -72,6 +76,8 @@ export class MemoryNetwork {
   /** Simulates a power failure, which removes all interfaces. */
   losePower(): void {
     this.attachments.clear();
+    this.access = undefined;
+    this.privatePorts = new Map();
     this.onHeld = undefined;
   }
 }
@@ -144,6 +150,16 @@ export class MemoryFabric implements Fabric {
 
   async list(): Promise<readonly Endpoint[]> {
     return [...this.#network.attachments.values()].map((one) => this.#endpointOf(one));
+  }
+
+  async setAccess(access: FleetAccess): Promise<void> {
+    this.#network.access = access;
+  }
+
+  async setPrivatePorts(ports: ReadonlyMap<string, readonly PortSpec[]>): Promise<void> {
+    const attached = new Set(this.#network.attachments.values().map(({ spec }) => spec.ipv6));
+    const kept = [...this.#network.privatePorts].filter(([ipv6]) => attached.has(ipv6));
+    this.#network.privatePorts = new Map([...kept, ...ports]);
   }
 
   async portHolder(place: HostPort): Promise<string | undefined> {

@@ -55,7 +55,7 @@ export function endpointsOf(actual: CohortState): DeploymentEndpoints {
     ...(machineAccessOf(spec.template).length > 0 && { hasHostAccess: true }),
     ...(spec.template.networkMode === "host" && { hasHostNetwork: true }),
     ...waitOf(state),
-    ...omitUndefined({ failover: spec.failover }),
+    ...omitUndefined({ failover: spec.failover, floatingIp: spec.template.floatingIp?.address }),
     ...(heldVolumesOf(spec.template).length > 0 && { followsVolume: true }),
     ...(status === "active" && replicas.length === 0 ? progressOf(state) : {}),
     version: listedVersion(actual),

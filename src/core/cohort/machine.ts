@@ -24,6 +24,7 @@ import type { CohortEffect, CohortInput, VoterChange } from "./messages.ts";
 import type { CohortOptions } from "./options.ts";
 import type { PlacementPolicy } from "./scheduling/placement-policy.ts";
 import { groupsBefore } from "../../model/cohort/ancestry.ts";
+import { exposureForNodes } from "../../model/network/exposure.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { Proposals } from "./leader/proposals.ts";
 import { pauseNote } from "./versions/apply-rollout.ts";
@@ -395,7 +396,12 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         term: leader.term,
         voters,
         asOf: state.index,
-        ...omitUndefined({ place, sleep, private: state.spec.private }),
+        ...omitUndefined({
+          place,
+          sleep,
+          private: state.spec.private,
+          exposure: exposureForNodes(state.spec),
+        }),
         ...(state.spec.disruption && { hasBudget: true }),
         ...(hasMovableWriters(state) && { isSingleWriter: true }),
         ...(before.length === 0 ? {} : { groupsBefore: before }),

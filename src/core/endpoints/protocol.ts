@@ -141,7 +141,7 @@ export type EndpointsEffect =
 
 /**
  * Returns true if every node must subscribe to the deployment's endpoints. There are two cases: the
- * deployment has published ports, aliases or private replicas, which every node handles, or it has settings
+ * deployment has published ports, aliases, a floating IP or private replicas, which every node handles, or it has settings
  * for a program, which may run on any node.
  */
 export function isFollowedByAllNodes({
@@ -150,8 +150,10 @@ export function isFollowedByAllNodes({
   aliasMaps,
   private: isPrivate,
   programs,
+  floatingIp,
 }: ListingUpdate["about"]): boolean {
   return (
+    floatingIp !== undefined ||
     programs !== undefined ||
     isPrivate === true ||
     aliases.length > 0 ||

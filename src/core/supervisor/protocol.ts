@@ -588,6 +588,7 @@ export function sameCohort(a: CohortRef, b: CohortRef): boolean {
     placeText(a.place) === placeText(b.place) &&
     a.hasBudget === b.hasBudget &&
     a.isSingleWriter === b.isSingleWriter &&
+    JSON.stringify(a.exposure) === JSON.stringify(b.exposure) &&
     formatSleep(a.sleep) === formatSleep(b.sleep) &&
     a.voters.length === b.voters.length &&
     voters(a).every((voter, i) => voter === theirs[i])

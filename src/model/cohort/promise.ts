@@ -4,6 +4,7 @@ import { isCause } from "../causes/parse.ts";
 import type { RunTerms } from "../jobs/job.ts";
 import type { Lineage } from "./cohort-record.ts";
 import type { ReplicaNetwork } from "../network/endpoints.ts";
+import type { Exposure } from "../network/reach.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../ids.ts";
 import type { LimitHits } from "../problems/limit-hits.ts";
 import type { Pin } from "../images/pin.ts";
@@ -231,6 +232,11 @@ export interface CohortRef {
   readonly isSingleWriter?: true;
   /** Lets a node with a partial view protect a replica before the deployment's endpoints arrive. */
   readonly private?: true;
+  /**
+   * The spec's public ports on every address. All others are private, including an old replica's port that the spec
+   * has lost. Undefined for a spec of 0.5.0. A node stores it with the promise, and so has it at boot.
+   */
+  readonly exposure?: Exposure;
   /** The earlier lineages whose promises the cohort has inherited. Undefined if there are none. */
   readonly groupsBefore?: readonly GroupId[];
 }

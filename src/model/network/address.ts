@@ -7,8 +7,9 @@
  * address is the fleet prefix, 16 fixed bits, and 80 bits of the node's id. Ids are hashes, so a node's
  * address is extremely unlikely to fall into a deployment's /96.
  */
-import { assert } from "../assert.ts";
+import { assert, defined } from "../assert.ts";
 import { idPattern, type DeploymentId, type NodeId } from "../ids.ts";
+import { formatIpv4, parseIpv4Range } from "./ipv4-range.ts";
 
 /**
  * Returns the fleet's /32 as eight hex digits: `fd`, then the first six hex digits of the fleet's
@@ -50,6 +51,11 @@ const nodeParts = { fabric: "0000", machine: "0001", tunnel: "0002" } as const;
 /** The address of a node inside its fleet's /32. */
 export function nodeAddress(prefix: string, node: NodeId, part: keyof typeof nodeParts): string {
   return grouped(prefix + nodeParts[part] + node.slice(0, 20));
+}
+
+/** Returns the host's IPv4 address, which is the second usable one in the node's block. */
+export function machineIpv4(block: string): string {
+  return formatIpv4(defined(parseIpv4Range(block), "the range of a block").base + 2);
 }
 
 /** Returns the address inside WireGuard at which `relay` forwards packets to an outbound-only node. */

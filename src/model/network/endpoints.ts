@@ -99,6 +99,8 @@ export interface DeploymentEndpoints extends Reach {
   readonly failover?: "fast";
   /** The replicas use a shared replicated volume, so a ready replica proves that no other node can write to it. */
   readonly followsVolume?: true;
+  /** The address of the template's `floatingIp`, which every node counts as a machine's. */
+  readonly floatingIp?: string;
   /** The ready replicas, sorted by replica number. */
   readonly replicas: readonly ReplicaEndpoint[];
 }

@@ -41,6 +41,13 @@ export function exposuresOf(spec: Publisher | undefined): ReadonlyMap<string, Po
   return new Map(ports.map((port) => [exposureKey(port), exposureOf(port, spec?.exposure)]));
 }
 
+/** Returns `CohortRef.exposure`. */
+export function exposureForNodes(spec: Publisher): Exposure | undefined {
+  const open = (): readonly string[] =>
+    [...exposuresOf(spec)].flatMap(([key, one]) => (one === "private" ? [] : key));
+  return spec.exposure && Object.fromEntries(open().map((key) => [key, "public"]));
+}
+
 /** Returns the spec with the entry that `entryOf` gives for each of its ports. */
 function withEntries<Spec extends Publisher>(
   spec: Spec,

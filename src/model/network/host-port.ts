@@ -1,5 +1,5 @@
 /** The host address and port of a published port. */
-import type { PortSpec } from "../deployment/spec.ts";
+import { anyPort, type PortSpec } from "../deployment/spec.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import type { Protocol } from "./protocol.ts";
 
@@ -18,6 +18,11 @@ export function placeOf({ published = 0, protocol, address, local }: PortSpec): 
     protocol,
     ...omitUndefined({ address, local }),
   };
+}
+
+/** Returns whether the node chose the number of `chosen` for a template's port. */
+export function isChosenFor({ published, container, protocol }: PortSpec, chosen: PortSpec): boolean {
+  return published === anyPort && container === chosen.container && protocol === chosen.protocol;
 }
 
 /** Returns whether two host ports conflict, so that no node can publish both. */

@@ -20,6 +20,7 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { isUnreliable } from "../../model/fleet/outages.ts";
 import { isBehind, protocolOfSpec } from "../../model/fleet/protocol.ts";
 import { ProblemError, withUnknownOutcome, type Problem } from "../../model/problems/problem.ts";
+import { exposureForNodes } from "../../model/network/exposure.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import type { Entropy } from "../../ports/entropy.ts";
@@ -285,7 +286,7 @@ class BootstrapNode {
       founder,
       term: bootstrapTerm,
       voters,
-      ...omitUndefined({ place, sleep, private: state.spec.private }),
+      ...omitUndefined({ place, sleep, private: state.spec.private, exposure: exposureForNodes(state.spec) }),
     };
     for (const [node, promises] of firstAwards(state))
       peers

@@ -1,6 +1,7 @@
 /** The dependencies and options of `Network`. */
 import type { DeploymentId } from "../../model/ids.ts";
 import type { Ipv4Range } from "../../model/network/ipv4-range.ts";
+import type { Fabric } from "../../ports/fabric.ts";
 import type { NameServer } from "../../ports/name-server.ts";
 import type { Overlay } from "../../ports/overlay.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
@@ -27,7 +28,7 @@ export interface NetworkPorts
     "all" | "current" | "listen" | "follow" | "unfollow" | "isConnecting"
   >;
   readonly promiseTable: ListenedFamiliesPorts["promiseTable"] & Pick<PromiseTableDriver, "endpointsChanged">;
-  readonly fabric: ListenedFamiliesPorts["fabric"];
+  readonly fabric: ListenedFamiliesPorts["fabric"] & Pick<Fabric, "setAccess" | "setPrivatePorts">;
   readonly runtime: ListenedFamiliesPorts["runtime"];
   readonly namespaces: Pick<
     Namespaces,

@@ -41,6 +41,7 @@ import { OpenNamespaces } from "./services/open-namespaces.ts";
 import { OverlayMembership } from "./peers/overlay-membership.ts";
 import { OwnReplicas } from "./local-replicas.ts";
 import { PathMonitor } from "./peers/path-monitor.ts";
+import { MachineAccess } from "./machine-access.ts";
 import { ReconcileLoop } from "./reconcile-loop.ts";
 import { networkFingerprint, PeerTable } from "./peers/peer-table.ts";
 import { PortTable, type PublishedPort } from "./services/port-table.ts";
@@ -74,6 +75,8 @@ export class Network {
   readonly #services: ServiceTable;
   readonly #resolved: ResolvedDeployments;
   readonly #reach: KnownReach;
+  readonly #access: MachineAccess;
+  readonly #opened = Promise.withResolvers<void>();
   readonly #hosts: HostAddresses;
   readonly #surroundings: HostNetworkMonitor;
   readonly #openNamespaces: OpenNamespaces;
@@ -146,6 +149,9 @@ export class Network {
       },
     });
     this.#reach = new KnownReach(ports);
+    const blockOf = (node: NodeId): number | undefined =>
+      node === id ? this.#own.block : this.#peers.blockOf(node);
+    this.#access = new MachineAccess({ ...ports, reach: this.#reach, blockOf, changed }, options);
     const aliases = new AliasTable({ self: id, overlay, reach: this.#reach });
     this.#services = new ServiceTable(
       {
@@ -157,7 +163,7 @@ export class Network {
         isReached: (node) => node === id || this.#peers.has(node),
         isCutOff: (node) => this.isCutOff(node),
         isLossy: (node) => ports.membership.packetLoss.verdict.avoided.has(node),
-        blockOf: (node) => (node === id ? this.#own.block : this.#peers.blockOf(node)),
+        blockOf,
         isReadyHere: (deployment, replica) => this.#replicas.isReady(deployment, replica),
         isEverywhere: (deployment) => this.#replicas.isEverywhere(deployment),
       },
@@ -219,6 +225,7 @@ export class Network {
     this.#stopListening = endpointsDriver.listen((followed) => this.#followedChanged(followed));
     await this.#resolved.start();
     await this.#reach.start();
+    await this.#access.start();
     for (const followed of endpointsDriver.all()) void this.#followedChanged(followed);
   }
 
@@ -229,6 +236,7 @@ export class Network {
   open(): void {
     this.#surroundings.start();
     this.#passes.open();
+    this.#opened.resolve();
     this.#aliasIndex?.poll();
   }
 
@@ -241,6 +249,7 @@ export class Network {
     this.#listened.close();
     this.#blocks.close();
     this.#reach.close();
+    this.#access.close();
     this.#resolved.close();
     this.#aliasIndex?.close();
     this.#clientWaits.close();
@@ -330,6 +339,7 @@ export class Network {
     const running = promiseTable.entries().filter(({ report }) => report.phase !== "stopped");
     await namespaces.ensureKnown([...running].map(({ terms }) => terms.namespace));
     await this.#openNamespaces.sync();
+    await this.#opened.promise.then(() => this.#access.sync());
     // The `private` of a new promise must be in force before the replica starts.
     if (this.#ports.discovery.isPartial) await this.#passes.changed().then(() => this.#syncRules());
     return this.#nameService.address();
@@ -418,6 +428,7 @@ export class Network {
   #sweep(): void {
     this.tunnels?.sweep(this.#services.known().flatMap((id) => holdersOf(this.#services.endpoints(id))));
     this.names.sweep();
+    this.#access.rereadInterfaces();
     this.promiseTableChanged();
     for (const deployment of this.#services.known())
       if (this.#ports.endpointsDriver.current(deployment) === undefined)
@@ -435,6 +446,7 @@ export class Network {
       act().catch((error: unknown) => void (failure ||= String(error)));
     if (this.#isTableDirty) this.#readTable();
     if (this.#isFleetDirty || clock.now() >= this.#recheckAt) await attempt(() => this.#syncFleet());
+    await attempt(() => this.#access.sync());
     // Start DNS even if joining the overlay failed, because replicas that start now keep their resolver
     // setting for as long as they run.
     if (this.#own.block !== undefined) await attempt(() => this.#nameService.begin());
@@ -502,6 +514,7 @@ export class Network {
         constraints: this.#surroundings.blockConstraints(discovery.isPartial ? [] : members),
       });
     if (this.#own.block !== block) update();
+    this.#access.fleetChanged();
     this.#surroundings.gossipOverlaps(this.#peers.claims);
     const otherBlocks = this.#surroundings.otherBlocks(this.#peers.claims);
     if (!Bun.deepEquals(otherBlocks, this.#otherBlocks)) this.#arePeersSynced = false;
@@ -524,6 +537,8 @@ export class Network {
       this.#arePeersSynced = true;
       this.#hasBegun = true;
       this.#beginning.resolve();
+      // A peer's machine is closed to replicas before they get a route to it.
+      await this.#access.sync();
       await this.#syncPeers();
     } catch (error) {
       this.#isFleetDirty = true;
@@ -553,7 +568,7 @@ export class Network {
   }
 
   #deadline(): Instant {
-    const parts = [this.#own, this.#hosts, this.#cleanup, this.#services, this.nat, this.paths];
+    const parts = [this.#own, this.#hosts, this.#access, this.#cleanup, this.#services, this.nat, this.paths];
     return Math.min(this.#recheckAt, ...parts.map(({ deadline }) => deadline ?? Infinity));
   }
 }

@@ -59,6 +59,7 @@ const pieceSchema = v.object({
     waitMs: v.exactOptional(millisSchema),
     clientsWait: v.exactOptional(v.literal(true)),
     failover: v.exactOptional(v.literal("fast")),
+    floatingIp: v.exactOptional(v.pipe(v.string(), v.ip())),
     followsVolume: v.exactOptional(v.literal(true)),
     draining: v.exactOptional(replicasSchema),
     unready: v.exactOptional(replicasSchema),

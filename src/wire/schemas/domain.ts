@@ -238,6 +238,7 @@ export const cohortRefSchema = v.object({
   hasBudget: v.exactOptional(v.literal(true)),
   isSingleWriter: v.exactOptional(v.literal(true)),
   private: reachEntries.private,
+  exposure: reachEntries.exposure,
   groupsBefore: v.exactOptional(v.pipe(v.array(groupIdSchema), v.maxLength(64))),
 });
 

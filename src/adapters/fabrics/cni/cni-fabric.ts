@@ -23,6 +23,7 @@ import {
 import { join } from "node:path";
 import * as v from "valibot";
 import { errorMessage } from "../../../model/error-message.ts";
+import type { PortSpec } from "../../../model/deployment/spec.ts";
 import type { AddressFamily } from "../../../model/network/endpoints.ts";
 import type { HostPort } from "../../../model/network/host-port.ts";
 import {
@@ -30,6 +31,7 @@ import {
   type Endpoint,
   type EndpointSpec,
   type Fabric,
+  type FleetAccess,
   type Listener,
 } from "../../../ports/fabric.ts";
 import type { Holds } from "../../../ports/holds.ts";
@@ -124,6 +126,14 @@ export class CniFabric implements Fabric {
       for (const id of this.#recorded()) if (!known.has(id)) void this.#sweep(id);
     }
     return endpoints;
+  }
+
+  async setAccess(access: FleetAccess): Promise<void> {
+    await this.#ports.fabric.setAccess(access);
+  }
+
+  async setPrivatePorts(ports: ReadonlyMap<string, readonly PortSpec[]>): Promise<void> {
+    await this.#ports.fabric.setPrivatePorts(ports);
   }
 
   async portHolder(place: HostPort, except?: string): Promise<string | undefined> {

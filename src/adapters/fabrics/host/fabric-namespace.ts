@@ -8,7 +8,8 @@
  */
 import { defined } from "../../../model/assert.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
-import { fabricTable, fabricTableRules } from "./fabric-table.ts";
+import type { AccessSets } from "./access/access-sets.ts";
+import { fabricAccessSets, fabricTable, fabricTableRules } from "./fabric-table.ts";
 import type { FabricVeth } from "./fabric-veth.ts";
 import { WatchedSysctls, writeSysctl } from "./kernel/sysctls.ts";
 import type { NetworkCalls } from "../../../linux/network/network-syscalls.ts";
@@ -23,6 +24,7 @@ export interface FabricNamespacePorts {
   readonly libc: NetworkCalls;
   readonly namespaces: NetworkNamespaces;
   readonly veth: FabricVeth;
+  readonly accessSets: AccessSets;
 }
 
 export interface FabricNamespaceOptions {
@@ -160,6 +162,13 @@ export class FabricNamespace implements FabricSide {
         throw error;
       });
     await this.#isWritten;
+    await this.applyAccess();
+  }
+
+  async applyAccess(): Promise<void> {
+    if (this.#isWritten === undefined) return;
+    await this.#isWritten;
+    if (this.#inside !== undefined) await this.#ports.accessSets.apply(this.#inside.table, fabricAccessSets);
   }
 
   /** Restores the nftables table if something else changed it. Returns a description of each repair. */
@@ -213,7 +222,7 @@ export class FabricNamespace implements FabricSide {
     this.#inside = {
       routing: this.openNetlink(netlinkFamily.route),
       changes,
-      table: new ManagedTable(this, { table: fabricTable, sets: [] }),
+      table: new ManagedTable(this, { table: fabricTable, sets: fabricAccessSets }),
     };
     return this.#inside;
   }

@@ -1,5 +1,5 @@
 /**
- * The nftables table of the fabric namespace, as an `nft` script. The table does not depend on which replicas
+ * The nftables table of the fabric namespace, as an `nft` script. The rules do not depend on which replicas
  * exist.
  *
  * Replicas reach their node at one IPv4 address (`replicaGateway`). The host has a different address on its
@@ -7,8 +7,10 @@
  * address for its own DNS server.
  */
 import { replicaGateway } from "../../../ports/fabric.ts";
+import { declareSets, dnsQuery, linkGroups, metadataAddresses, refusal } from "./access/access-rules.ts";
 import { replaceRulesScript } from "./nft-table.ts";
 import { interfacePrefix } from "./kernel-names.ts";
+import { senderMark } from "./rules/sender-mark.ts";
 
 export const fabricTable = "muster";
 /** The fabric's end of the veth pair to the host. */
@@ -30,11 +32,15 @@ const nameServerPort = 53;
  * the fabric.
  */
 export const dockerResolver = "127.0.0.11";
-/**
- * Interface group of the links to replicas without outbound access. Only the agent creates links in the
- * fabric, so the number cannot clash.
- */
-export const internalGroup = 2;
+export const fabricAccessSets = [
+  "machines4",
+  "machines6",
+  "open",
+  "open4",
+  "open6",
+  "declared4",
+  "declared6",
+] as const;
 /**
  * Matches the overlay address of any node's host (`nodeAddress`, `machineIpv4`), using the bits that all such
  * addresses share.
@@ -47,7 +53,12 @@ const machinesOfFleet = [
 export function fabricTableRules(): string {
   const from = `iifname "${interfacePrefix}*"`;
   const to = `oifname "${interfacePrefix}*"`;
-  return replaceRulesScript(fabricTable, [
+  const { internal, closed, machinesOnly, metadataOnly, limited } = linkGroups;
+  const forBoth = (rule: (ip: "ip" | "ip6", version: 4 | 6) => string): readonly string[] => [
+    rule("ip", 4),
+    rule("ip6", 6),
+  ];
+  const chains = [
     "chain guard { type filter hook prerouting priority raw; policy accept;",
     // Anti-spoofing: the route back to the source address must use the incoming link.
     `${from} meta nfproto ipv4 fib saddr . iif oif missing drop`,
@@ -81,16 +92,38 @@ export function fabricTableRules(): string {
     // Packets for a removed replica would loop between host and fabric until their TTL expires.
     `iifname "${uplink}" oifname "${uplink}" drop`,
     // Replies to connections that arrived through a published port are allowed.
-    `iifgroup ${internalGroup} ct state != { established, related } jump enclosed`,
+    "ct state established,related accept",
+    `iifgroup ${internal} jump enclosed`,
+    // An invalid packet opens no connection, and a reset would end the connection that the packet belongs to.
+    "ct state invalid accept",
+    `iifgroup { ${closed}, ${machinesOnly} } oifname "${uplink}" jump to_metadata`,
+    `iifgroup { ${closed}, ${metadataOnly} } oifname != "${interfacePrefix}*" jump to_machines`,
+    `oifgroup ${limited} ${from} goto to_declared`,
+    `oifgroup ${limited} meta mark and ${senderMark} != 0 goto to_declared`,
     "}",
     "chain enclosed {",
-    ...[`oifname "${uplink}"`, ...machinesOfFleet].flatMap((where) => [
-      `${where} meta l4proto tcp reject with tcp reset`,
-      `${where} reject`,
-    ]),
+    ...[`oifname "${uplink}"`, ...machinesOfFleet].map((where) => `${where} goto refuse`),
     "}",
+    "chain to_metadata {",
+    `${dnsQuery} return`,
+    `ip daddr { ${replicaGateway.ipv4}, ${vethIpv4.machine} } return`,
+    ...forBoth((ip) => `${ip} daddr { ${metadataAddresses[ip].join(", ")} } goto refuse`),
+    "}",
+    "chain to_machines {",
+    `${dnsQuery} return`,
+    "meta l4proto . th dport @open return",
+    ...forBoth((ip, v) => `${ip} daddr . meta l4proto . th dport @open${v} return`),
+    ...forBoth((ip, v) => `${ip} daddr @machines${v} goto refuse`),
+    "}",
+    "chain to_declared {",
+    ...forBoth((ip, v) => `${ip} daddr . meta l4proto . th dport @declared${v} accept`),
+    // The mark routes the rejection back through the node that the packet came from.
+    "meta l4proto { tcp, udp } meta mark set ct mark goto refuse",
+    "}",
+    ...["chain refuse {", ...refusal, "}"],
     "chain machine { type nat hook postrouting priority srcnat; policy accept;",
     `${to} ip saddr ${vethIpv4.machine} snat ip to ${replicaGateway.ipv4}`,
     "}",
-  ]);
+  ];
+  return replaceRulesScript(fabricTable, chains, declareSets(fabricAccessSets));
 }

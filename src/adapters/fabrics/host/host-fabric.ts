@@ -25,10 +25,13 @@
  */
 import { join } from "node:path";
 import { assert } from "../../../model/assert.ts";
+import type { PortSpec } from "../../../model/deployment/spec.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { AddressFamily } from "../../../model/network/endpoints.ts";
+import { exposureKey } from "../../../model/network/exposure.ts";
 import type { HostPort } from "../../../model/network/host-port.ts";
 import type { Clock } from "../../../ports/clock.ts";
-import type { Endpoint, EndpointSpec, Fabric, Listener } from "../../../ports/fabric.ts";
+import type { Endpoint, EndpointSpec, Fabric, FleetAccess, Listener } from "../../../ports/fabric.ts";
 import type { Holds } from "../../../ports/holds.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { canonicalIpv6, isIpv6 } from "../../../linux/network/addresses.ts";
@@ -86,6 +89,7 @@ export class HostFabric implements Fabric {
   /** Creates, repairs and removes the fabric namespace, which both the replicas and the overlay use. */
   readonly managed: ManagedFabric;
   readonly holds: Holds;
+  #privatePorts: ReadonlyMap<string, readonly PortSpec[]> = new Map();
 
   constructor(ports: HostFabricPorts, options: HostFabricOptions) {
     assert(keyPattern.test(options.key), "a fabric's key has eight hexadecimal digits");
@@ -128,7 +132,11 @@ export class HostFabric implements Fabric {
     let record: EndpointRecord;
     try {
       kernel.claims.rejectConflicts(spec, this.#records.all(), this.#place.place !== undefined);
-      record = this.#allocator.recordOf(spec, kernel.claims, before);
+      const privatePorts = this.#privatePorts.get(spec.ipv6) ?? before?.privatePorts;
+      record = {
+        ...this.#allocator.recordOf(spec, kernel.claims, before),
+        ...omitUndefined({ privatePorts }),
+      };
       this.#records.put(record);
     } catch (error) {
       this.#records.delete(spec.id);
@@ -167,7 +175,7 @@ export class HostFabric implements Fabric {
       await removeEndpoint(record, kernel, this.#clock);
       this.#records.delete(id);
       if (record.hold !== undefined) await this.managed.holds.reconcile();
-      await this.managed.replicasChanged();
+      await Promise.all([this.managed.replicasChanged(), kernel.space.applyAccess()]);
       await this.managed.removeIfUnused();
     } catch (error) {
       throw failed(`detach ${id}`, error);
@@ -177,6 +185,24 @@ export class HostFabric implements Fabric {
   async list(): Promise<readonly Endpoint[]> {
     this.managed.kernel();
     return this.#records.all().map(endpointOf);
+  }
+
+  async setAccess(access: FleetAccess): Promise<void> {
+    await this.managed.setAccess(access);
+  }
+
+  async setPrivatePorts(ports: ReadonlyMap<string, readonly PortSpec[]>): Promise<void> {
+    this.#privatePorts = new Map([...ports].map(([ipv6, own]) => [canonicalIpv6(ipv6), own]));
+    if (ports.size === 0) return;
+    const { table } = this.managed.kernel();
+    const changed = this.#records.all().flatMap((record) => {
+      const { privatePorts: before = [] } = record;
+      const privatePorts = this.#privatePorts.get(record.ipv6) ?? before;
+      const keysOf = (list: readonly PortSpec[]): string => list.map(exposureKey).join();
+      return keysOf(privatePorts) === keysOf(before) ? [] : [{ ...record, privatePorts }];
+    });
+    for (const record of changed) this.#records.put(record);
+    if (changed.length > 0) await table.republish(changed);
   }
 
   async portHolder(place: HostPort, except?: string): Promise<string | undefined> {

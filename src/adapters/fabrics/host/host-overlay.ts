@@ -8,7 +8,7 @@
  */
 import { join } from "node:path";
 import { errorMessage } from "../../../model/error-message.ts";
-import { nodeAddress } from "../../../model/network/address.ts";
+import { machineIpv4, nodeAddress } from "../../../model/network/address.ts";
 import { defined } from "../../../model/assert.ts";
 import type { DeploymentId, DeploymentName } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -40,7 +40,6 @@ import { NamespaceRules } from "./rules/namespace-rules.ts";
 import { Balancer, serviceRanges } from "./services/balancer.ts";
 import { LostConnections } from "./services/close-connections.ts";
 import { PacketTrace } from "./trace/packet-trace.ts";
-import { machineIpv4 } from "./tunnel/tunnel-entries.ts";
 import { Tunnel, tunnelDefaults } from "./tunnel/tunnel.ts";
 
 export interface HostOverlayPorts {
@@ -108,6 +107,7 @@ export class HostOverlay implements Overlay {
       repair: () => this.#repair(),
       mtuBytes: () => this.#parts?.tunnel.state().mtuBytes,
       replicasChanged: async () => this.#parts?.rules.setLocalReplicas(ports.fabric.records),
+      applyAccess: async () => this.#parts?.balancer.applyAccess(),
       close: (isLast) => this.#close(isLast),
     });
   }
@@ -338,6 +338,7 @@ export class HostOverlay implements Overlay {
           fabric: space,
           machine: {
             ...machineSide,
+            accessSets: fabric.accessSets,
             deleteUdpConntrack: (published) =>
               packetFilter.deleteUdpConntrack(published, heldAddresses(machine)),
           },

@@ -7,6 +7,7 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Listener } from "../../../ports/fabric.ts";
 import { listenersOf, sockDiagFamily } from "./kernel/sock-diag.ts";
+import type { AccessSets } from "./access/access-sets.ts";
 import type { EndpointRecords } from "./endpoints/endpoint-records.ts";
 import { EndpointWiring } from "./endpoints/endpoint-wiring.ts";
 import { FabricNamespace } from "./fabric-namespace.ts";
@@ -30,6 +31,7 @@ export interface KernelHandlesPorts {
   readonly log: Logger;
   readonly records: EndpointRecords;
   readonly place: OverlayAddressesFile;
+  readonly accessSets: AccessSets;
 }
 
 export interface KernelHandlesOptions {
@@ -65,7 +67,7 @@ export interface KernelHandles {
 }
 
 export function openKernelHandles(
-  { clock, log, records, place }: KernelHandlesPorts,
+  { clock, log, records, place, accessSets }: KernelHandlesPorts,
   options: KernelHandlesOptions,
 ): KernelHandles {
   const { key, statePath } = options;
@@ -79,11 +81,12 @@ export function openKernelHandles(
   const packetFilter = new PacketFilter(libc);
   const namespaces = new NetworkNamespaces(libc);
   const veth = new FabricVeth({ machine, lists, place: () => place.place }, { key });
-  const ports = { clock, libc, machine, namespaces, veth };
+  const ports = { clock, libc, machine, namespaces, veth, accessSets };
   const space = new FabricNamespace(ports, { path: join(statePath, "fabric") });
   const table = new NodeTable(
     {
       log,
+      accessSets,
       packetFilter,
       side: machineSide,
       records: () => records.all(),

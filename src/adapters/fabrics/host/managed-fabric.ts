@@ -6,8 +6,9 @@
  */
 import { errorMessage } from "../../../model/error-message.ts";
 import type { Clock } from "../../../ports/clock.ts";
-import { replicaGateway } from "../../../ports/fabric.ts";
+import { replicaGateway, type FleetAccess } from "../../../ports/fabric.ts";
 import type { Logger } from "../../../ports/logger.ts";
+import { AccessSets } from "./access/access-sets.ts";
 import type { EndpointAllocator } from "./endpoints/endpoint-allocator.ts";
 import type { EndpointRecord, EndpointRecords } from "./endpoints/endpoint-records.ts";
 import { unavailable } from "./fabric-failure.ts";
@@ -34,6 +35,8 @@ export interface FabricExtension {
   mtuBytes(): number | undefined;
   /** Called when a replica is added (before it has a link), is removed, or changes its addresses. */
   replicasChanged(): Promise<void>;
+  /** Called when `accessSets` has new contents. */
+  applyAccess(): Promise<void>;
   /** Called when the agent stops. `isLast` is true if the node has no replicas. */
   close(isLast: boolean): Promise<void>;
 }
@@ -60,6 +63,7 @@ export class ManagedFabric {
   readonly #options: KernelHandlesOptions;
   readonly upkeep: Upkeep;
   readonly holds: HostHolds;
+  readonly accessSets: AccessSets;
   #extension: FabricExtension | undefined;
   #kernel: KernelHandles | undefined;
   #isForwarding = false;
@@ -72,6 +76,7 @@ export class ManagedFabric {
   constructor(ports: ManagedFabricPorts, options: KernelHandlesOptions) {
     this.#ports = ports;
     this.#options = options;
+    this.accessSets = new AccessSets(ports);
     this.upkeep = new Upkeep({ ...ports, repair: () => this.#repair() });
     this.holds = new HostHolds({ ...ports, kernel: () => this.kernel() }, options);
   }
@@ -83,7 +88,7 @@ export class ManagedFabric {
     try {
       records.load();
       place.load();
-      const kernel = openKernelHandles(this.#ports, this.#options);
+      const kernel = openKernelHandles({ ...this.#ports, accessSets: this.accessSets }, this.#options);
       this.#dropLostRecords(kernel);
       this.#kernel = kernel;
       this.holds.resume();
@@ -137,6 +142,12 @@ export class ManagedFabric {
   get isInOverlay(): boolean {
     this.kernel();
     return this.#ports.place.place !== undefined;
+  }
+
+  async setAccess(access: FleetAccess): Promise<void> {
+    this.accessSets.access = access;
+    // The fabric goes first, because the host's table leaves the machines' addresses to it.
+    for (const part of [this.#kernel?.space, this.#kernel?.table, this.#extension]) await part?.applyAccess();
   }
 
   async replicasChanged(): Promise<void> {

@@ -4,6 +4,8 @@ import { elementsOf, nodeTableRules } from "./nft-table.ts";
 const web = {
   ipv4: "10.210.0.1",
   ipv6: "fd00::1",
+  chosenPorts: [],
+  reach: [],
   ports: [
     { container: 80, published: 8080, protocol: "tcp" },
     { container: 53, published: 53, protocol: "udp" },
@@ -21,11 +23,14 @@ test("the sets contain exactly the published ports", () => {
     publish4: { "060000001f900000": "0ad2000100500000", "1100000000350000": "0ad2000100350000" },
     publish6: { "060000001f900000": `${six}00500000`, "1100000000350000": `${six}00350000` },
     ...{ tcp4: {}, tcp6: {}, udp4: {}, udp6: {} },
+    ...{ private4: {}, private6: {}, private: {}, permitted4: {}, permitted6: {} },
     local: {},
     self4: { "0ad200010ad20001": "" },
     self6: { [six + six]: "" },
   });
-  expect([...elementsOf([{ ...web, ports: [] }]).values()].map(({ size }) => size)).toEqual(Array(9).fill(0));
+  expect([...elementsOf([{ ...web, ports: [] }]).values()].map(({ size }) => size)).toEqual(
+    Array(14).fill(0),
+  );
 });
 
 test("a local port is added to the local set, and the first publisher of a port wins", () => {
@@ -52,7 +57,7 @@ test("DNAT rules use syntax that nft 0.9.8 supports", () => {
   const translations = nodeTableRules(table)
     .split("\n")
     .filter((line) => line.includes(" map @"));
-  expect(translations).toHaveLength(16);
+  expect(translations).toHaveLength(20);
   for (const line of translations)
     expect(line).toMatch(
       / meta l4proto (tcp|udp) dnat ip6? addr \. port to (ip6? daddr|meta l4proto) \. th dport map /,
@@ -61,6 +66,6 @@ test("DNAT rules use syntax that nft 0.9.8 supports", () => {
 
 test("sets are declared before the block of chains, which nft 0.9.8 needs", () => {
   const [before = "", block = ""] = nodeTableRules(table).split("\ntable inet m {\n");
-  expect(before.match(/^add (set|map) /gm)?.length).toBe(9);
+  expect(before.match(/^add (set|map) /gm)?.length).toBe(17);
   expect(block).not.toMatch(/^(set|map) /m);
 });

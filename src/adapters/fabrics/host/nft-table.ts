@@ -3,9 +3,13 @@
  * traffic.
  */
 import { runProgram } from "../../../linux/run-program.ts";
-import { replicaGateway, type Endpoint } from "../../../ports/fabric.ts";
-import type { PortSpec } from "../../../model/deployment/spec.ts";
+import { replicaGateway } from "../../../ports/fabric.ts";
+import { isChosenFor } from "../../../model/network/host-port.ts";
+import { claimedPlaces } from "../../../model/network/port-claims.ts";
+import type { Protocol } from "../../../model/network/protocol.ts";
 import { addressHex, ipv4Bytes, ipv6Bytes } from "../../../linux/network/addresses.ts";
+import { declareSets, dnsQuery, privateClientRules, refusal } from "./access/access-rules.ts";
+import type { EndpointRecord } from "./endpoints/endpoint-records.ts";
 
 export interface NftTableOptions {
   readonly table: string;
@@ -15,20 +19,29 @@ export interface NftTableOptions {
   readonly closedPorts: readonly number[];
   /** Address of a resolver that only the host can reach, such as `127.0.0.1`. */
   readonly loopbackResolver: string | undefined;
+  /** Leaves out the rule that keeps replicas from the host, so that the rule's sets can be filled first. */
+  readonly admitsReplicas?: boolean;
 }
 
-export type Publication = Pick<Endpoint, "ipv4" | "ipv6"> & {
-  readonly fleetIpv4?: string;
-  readonly ports: readonly PortSpec[];
-};
+export type Publication = Pick<
+  EndpointRecord,
+  "ipv4" | "ipv6" | "fleetIpv4" | "ports" | "chosenPorts" | "privatePorts" | "reach"
+>;
 
 /**
  * Names and types of the sets and maps. Other fleets' agents on this machine read these sets to detect port
- * conflicts.
+ * conflicts. Private ports have their own maps, so a missing element closes a port and never opens one.
  */
 const sets = {
   publish4: "map TABLE publish4 { type inet_proto . inet_service : ipv4_addr . inet_service; }",
   publish6: "map TABLE publish6 { type inet_proto . inet_service : ipv6_addr . inet_service; }",
+  private4: "map TABLE private4 { type inet_proto . inet_service : ipv4_addr . inet_service; }",
+  private6: "map TABLE private6 { type inet_proto . inet_service : ipv6_addr . inet_service; }",
+  /** The keys of these two maps, and the private ports of replicas with host networking. */
+  private: "set TABLE private { type inet_proto . inet_service; }",
+  /** The endpoints that may connect to the machine. */
+  permitted4: "set TABLE permitted4 { type ipv4_addr; }",
+  permitted6: "set TABLE permitted6 { type ipv6_addr; }",
   tcp4: "map TABLE tcp4 { type ipv4_addr . inet_service : ipv4_addr . inet_service; }",
   tcp6: "map TABLE tcp6 { type ipv6_addr . inet_service : ipv6_addr . inet_service; }",
   udp4: "map TABLE udp4 { type ipv4_addr . inet_service : ipv4_addr . inet_service; }",
@@ -39,6 +52,18 @@ const sets = {
 } as const;
 
 export const publicationSets = Object.keys(sets);
+export const nodeAccessSets = ["machines4", "machines6", "open"] as const;
+
+/**
+ * Returns the DNAT rules for a pair of maps from a protocol and port. Two workarounds: nft before 0.9.9 needs a
+ * match on a single protocol ahead of the map lookup, and nft before 1.0.0 needs the words `addr . port`.
+ */
+export function translatePorts([four, six]: readonly [string, string]): readonly string[] {
+  return ["tcp", "udp"].flatMap((protocol) => [
+    `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to meta l4proto . th dport map @${four}`,
+    `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to meta l4proto . th dport map @${six}`,
+  ]);
+}
 
 /** `nft` normally takes milliseconds, but the machine may be overloaded. */
 const nftTimeoutMs = 30_000;
@@ -63,12 +88,9 @@ export function nodeTableRules(options: NftTableOptions): string {
   const from = `iifgroup ${options.interfaceGroup}`;
   const to = `oifgroup ${options.interfaceGroup}`;
   const notTo = `oifgroup != ${options.interfaceGroup}`;
-  // Two workarounds: nft before 0.9.9 needs a match on a single protocol ahead of the map lookup, and nft
-  // before 1.0.0 needs the words `addr . port`.
-  const translate = ["tcp", "udp"].flatMap((protocol) => [
-    `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to meta l4proto . th dport map @publish4`,
-    `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to meta l4proto . th dport map @publish6`,
-  ]);
+  const translate = translatePorts(["publish4", "publish6"]);
+  const isPrivate = "meta l4proto . th dport @private";
+  const toHost = `${from} fib daddr type { local, broadcast, anycast, multicast } goto to_host`;
   // Rules for ports that are published on one address. There is one map per protocol, because old nft
   // versions require a map's key to have as many parts as its value.
   const translateAt = ["tcp", "udp"].flatMap((protocol) => [
@@ -83,9 +105,29 @@ export function nodeTableRules(options: NftTableOptions): string {
       `${from} ip6 daddr ::1 drop`,
       `${from} ip6 saddr ::1 drop`,
     ]),
+    // The fabric decides for the addresses in `machines`, and this chain covers the host's other addresses. A NAT
+    // chain sees only new connections, and this one runs before all DNAT, including Docker's.
+    "chain to_host {",
+    "ip saddr @permitted4 accept",
+    "ip6 saddr @permitted6 accept",
+    "ip daddr @machines4 accept",
+    "ip6 daddr @machines6 accept",
+    `${dnsQuery} accept`,
+    "meta l4proto . th dport @open accept",
+    ...refusal,
+    "}",
+    ...chain(
+      "replicas",
+      "nat hook prerouting priority -102",
+      options.admitsReplicas === true ? [] : [toHost],
+    ),
+    ...["chain private_client {", ...privateClientRules(from), "}"],
+    ...["chain private_port {", ...translatePorts(["private4", "private6"]), "}"],
     ...chain("inbound", "nat hook prerouting priority dstnat", [
       ...translateAt,
       ...translate.map((rule) => `meta l4proto . th dport != @local ${rule}`),
+      `${isPrivate} fib daddr type local jump private_client`,
+      `${isPrivate} jump private_port`,
       ...toResolver(from, options.loopbackResolver),
     ]),
     // A resolver on a loopback address answers only local clients, so make replicas' queries appear to come
@@ -93,7 +135,11 @@ export function nodeTableRules(options: NftTableOptions): string {
     ...chain("resolver", "nat hook input priority 100", [
       `${from} ct status dnat ip daddr 127.0.0.0/8 snat ip to 127.0.0.1`,
     ]),
-    ...chain("own", "nat hook output priority -100", [...translateAt, ...translate]),
+    ...chain("own", "nat hook output priority -100", [
+      ...translateAt,
+      ...translate,
+      `${isPrivate} jump private_port`,
+    ]),
     ...chain("local", "filter hook input priority filter", closed(from, options.closedPorts)),
     ...chain("forward", "filter hook forward priority filter", [
       `${notTo} accept`,
@@ -112,7 +158,7 @@ export function nodeTableRules(options: NftTableOptions): string {
       `${from} ${notTo} masquerade`,
     ]),
   ];
-  return replaceRulesScript(options.table, chains, Object.values(sets));
+  return replaceRulesScript(options.table, chains, [...Object.values(sets), ...declareSets(nodeAccessSets)]);
 }
 
 /** Returns a script that deletes a table, and succeeds even if the table does not exist. */
@@ -149,7 +195,7 @@ function closed(from: string, ports: readonly number[]): string[] {
 
 function toResolver(from: string, resolver: string | undefined): string[] {
   if (resolver === undefined) return [];
-  const dnsMatch = `${from} ip daddr ${replicaGateway.ipv4} meta l4proto { tcp, udp } th dport 53`;
+  const dnsMatch = `${from} ip daddr ${replicaGateway.ipv4} ${dnsQuery}`;
   return [`${dnsMatch} dnat ip to ${resolver}:53`];
 }
 
@@ -171,14 +217,24 @@ export function elementsOf(
   };
   // A replica sends UDP replies from its fleet-wide address (`fleetIpv4`), so DNAT must target that address
   // for the replies to match.
-  for (const { ipv4, fleetIpv4 = ipv4, ipv6, ports } of publications) {
+  for (const { ipv4, fleetIpv4 = ipv4, ipv6, ports, chosenPorts, privatePorts = [], reach } of publications) {
     const [four, six] = [ipv4Bytes(fleetIpv4).toString("hex"), ipv6Bytes(ipv6).toString("hex")];
+    if (reach?.includes("machines") !== false) {
+      for (const address of [addressHex(ipv4), four]) put("permitted4", address, "");
+      put("permitted6", six, "");
+    }
+    const chosen = chosenPorts.filter((one) => privatePorts.some((port) => isChosenFor(port, one)));
+    const closed = new Set(
+      claimedPlaces([...privatePorts, ...chosen]).map(({ protocol, port }) => portKey(protocol, port)),
+    );
+    for (const key of closed) put("private", key, "");
     for (const { protocol, published, container, local, address } of ports) {
       if (published === undefined) continue;
-      const key = (protocol === "tcp" ? "06000000" : "11000000") + portBytes(published);
+      const key = portKey(protocol, published);
       if (address === undefined) {
-        put("publish4", key, four + portBytes(container));
-        put("publish6", key, six + portBytes(container));
+        const map = closed.has(key) ? "private" : "publish";
+        put(`${map}4`, key, four + portBytes(container));
+        put(`${map}6`, key, six + portBytes(container));
       } else {
         const at = addressHex(address) + portBytes(published);
         if (address.includes(":")) put(`${protocol}6`, at, six + portBytes(container));
@@ -190,6 +246,10 @@ export function elementsOf(
     }
   }
   return elements;
+}
+
+export function portKey(protocol: Protocol, port: number): string {
+  return (protocol === "tcp" ? "06" : "11") + "000000" + portBytes(port);
 }
 
 /** Each part of a concatenated key is padded to four bytes. */

@@ -10,8 +10,16 @@ import { join } from "node:path";
 import { writeIfChanged } from "../../../linux/files.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import type { Logger } from "../../../ports/logger.ts";
+import type { AccessSets } from "./access/access-sets.ts";
 import { addressesOf, type EndpointRecord } from "./endpoints/endpoint-records.ts";
-import { dropTable, elementsOf, nodeTableRules, publicationSets, type NftTableOptions } from "./nft-table.ts";
+import {
+  dropTable,
+  elementsOf,
+  nodeAccessSets,
+  nodeTableRules,
+  publicationSets,
+  type NftTableOptions,
+} from "./nft-table.ts";
 import type { PacketFilter } from "./kernel/packet-filter.ts";
 import { changesTo } from "./services/managed-elements.ts";
 import { ManagedTable, type NetfilterAccess } from "./services/managed-table.ts";
@@ -21,6 +29,7 @@ export interface NodeTablePorts {
   readonly log: Logger;
   /** Returns the current endpoint records, which define the table's contents. */
   readonly records: () => readonly EndpointRecord[];
+  readonly accessSets: AccessSets;
   readonly packetFilter: PacketFilter;
   readonly side: NetfilterAccess;
   /** Returns the host's addresses as hexadecimal bytes. */
@@ -52,7 +61,10 @@ export class NodeTable {
   constructor(ports: NodeTablePorts, options: NodeTableOptions) {
     this.#ports = ports;
     this.#options = options;
-    this.#table = new ManagedTable(ports.side, { table: options.table, sets: publicationSets });
+    this.#table = new ManagedTable(ports.side, {
+      table: options.table,
+      sets: [...publicationSets, ...nodeAccessSets],
+    });
     this.#marker = join(options.statePath, "table");
   }
 
@@ -76,14 +88,20 @@ export class NodeTable {
   }
 
   /**
-   * Updates the table after running replicas got new addresses. UDP flows move to the new address, and TCP
-   * connections are unaffected.
+   * Updates the table after running replicas got new addresses or private ports. UDP flows follow the change, and
+   * TCP connections are unaffected.
    */
   async republish(records: readonly EndpointRecord[]): Promise<void> {
     if (this.#written === undefined) return;
     await this.#ensure();
     await this.#sync("publish ports");
     for (const record of records) this.#deleteUdpConntrack(record);
+  }
+
+  async applyAccess(): Promise<void> {
+    if (this.#written === undefined) return;
+    await this.#written;
+    await this.#ports.accessSets.apply(this.#table, nodeAccessSets);
   }
 
   async withdraw(record: EndpointRecord): Promise<void> {
@@ -108,6 +126,7 @@ export class NodeTable {
     const isNew = this.#written === undefined;
     await this.#ensure();
     if (isNew) return [];
+    await this.applyAccess();
     this.#warnAboutFirewall();
     return this.#table.repair();
   }
@@ -130,9 +149,15 @@ export class NodeTable {
     mkdirSync(this.#options.statePath, { recursive: true, mode: 0o700 });
     writeIfChanged(this.#marker, `${this.#options.table}\n`);
     this.#warnAboutFirewall();
-    const resolver = loopbackResolver(this.#options.resolverPath);
-    await this.#table.write(nodeTableRules({ ...this.#options, loopbackResolver: resolver }));
-    await this.#sync("publish ports");
+    const { accessSets, packetFilter, records } = this.#ports;
+    const options = { ...this.#options, loopbackResolver: loopbackResolver(this.#options.resolverPath) };
+    // A table of 0.5.0 has no permitted endpoints yet, and its replicas must not be refused in between.
+    const mayBeOld =
+      packetFilter.hasTable(options.table) && records().every(({ reach }) => reach === undefined);
+    for (const admitsReplicas of mayBeOld ? [true, false] : [false]) {
+      await this.#table.write(nodeTableRules({ ...options, admitsReplicas }));
+      await Promise.all([this.#sync("publish ports"), accessSets.apply(this.#table, nodeAccessSets)]);
+    }
   }
 
   /** Updates the set elements to match the records: all elements, or only those of `changed`. */
@@ -141,8 +166,9 @@ export class NodeTable {
     const records = all.filter(({ id }) => !this.#withdrawn.has(id));
     if (records.length === all.length) this.#withdrawn.clear();
     const numbers = changed?.ports.flatMap(({ published }) => published ?? []);
-    const sharers = records.filter(({ ports }) =>
-      ports.some(({ published = -1 }) => numbers?.includes(published) ?? true),
+    const sharers = records.filter(
+      ({ id, ports }) =>
+        id === (changed?.id ?? id) || ports.some(({ published = -1 }) => numbers?.includes(published)),
     );
     const own = changed && elementsOf([changed]);
     const changes = [...elementsOf(sharers)].flatMap(([set, wanted]) =>
@@ -177,7 +203,8 @@ export class NodeTable {
 
   #deleteUdpConntrack(record: EndpointRecord): void {
     this.#deleteConntrack(record, (filter) => {
-      const ports = record.ports.filter(({ protocol }) => protocol === "udp");
+      const ofHost = record.networkMode === "host" ? (record.privatePorts ?? []) : [];
+      const ports = [...record.ports, ...ofHost].filter(({ protocol }) => protocol === "udp");
       const addresses = ports.length === 0 ? new Set<string>() : this.#ports.ownAddresses();
       for (const { published } of ports)
         if (published !== undefined) filter.deleteUdpConntrack(published, addresses);

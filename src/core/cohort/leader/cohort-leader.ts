@@ -44,6 +44,8 @@ import { Autoscaler } from "../load/autoscaler.ts";
 import { gapField } from "../log/number-gap.ts";
 import { OneOffExpiry } from "./one-off-expiry.ts";
 import { UnknownNodes } from "./unknown-nodes.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { exposureForNodes } from "../../../model/network/exposure.ts";
 import { formatSleep } from "../../../model/deployment/sleep.ts";
 import { CopiesController } from "../storage/copies-controller.ts";
 import { ChainStarter } from "./chain-starter.ts";
@@ -348,10 +350,12 @@ export class CohortLeader {
     if ((command.kind === "voters-changed" || isMoved) && this.#isSettled) this.#inquireAll(step);
     // A node that knows only the old epoch would give its promises to the losing lineage during an election.
     if (step.state.epoch !== before.epoch) this.#inquireAll(step);
-    // An inquiry also delivers `hasBudget`, `isSingleWriter` and the sleep policy.
+    // An inquiry also delivers `hasBudget`, `isSingleWriter`, `exposure` and the sleep policy.
     if (before.spec !== step.state.spec && hasMovableWriters(before) !== hasMovableWriters(step.state))
       this.#inquireAll(step);
     if (!before.spec.disruption !== !step.state.spec.disruption) this.#inquireAll(step);
+    if (before.spec !== step.state.spec && exposureText(before.spec) !== exposureText(step.state.spec))
+      this.#inquireAll(step);
     if (formatSleep(before.spec.sleep) !== formatSleep(step.state.spec.sleep)) this.#inquireAll(step);
   }
 
@@ -458,4 +462,8 @@ export class CohortLeader {
     this.#publishedVersion = version;
     step.emit({ kind: "publish-record", record: recordWithDeclaration(step.state) });
   }
+}
+
+function exposureText(spec: DeploymentSpec): string | undefined {
+  return JSON.stringify(exposureForNodes(spec));
 }

@@ -2,10 +2,16 @@
  * Persists the aliases of deployments, and which deployments are private. A restarted agent needs both before
  * any leader has sent endpoints. Aliases are needed because the fleet has no lookup by alias. Privacy is
  * needed because private replicas that start at boot must reject unauthorised clients immediately.
+ * Published ports and floating IPs are persisted too, because they decide what a replica reaches on machines.
  */
 import * as v from "valibot";
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
-import type { DeploymentId } from "../../../model/ids.ts";
+import { admitsEveryone } from "../../../model/network/exposure.ts";
+import { placeOf, portsConflict, type HostPort } from "../../../model/network/host-port.ts";
+import { protocols } from "../../../model/network/protocol.ts";
+import { isDocument } from "../../../model/storage/document.ts";
+import { isFixed } from "../../../core/placement/promise-table.ts";
+import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Overlay } from "../../../ports/overlay.ts";
@@ -13,8 +19,27 @@ import { idSchema, nameSchema, reachEntries } from "../../../wire/schemas/scalar
 import type { Followed, EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 
+const claimSchema = v.object({
+  place: v.object({
+    port: v.number(),
+    protocol: v.picklist(protocols),
+    address: v.exactOptional(v.string()),
+    local: v.exactOptional(v.literal(true)),
+  }),
+  isPublic: v.boolean(),
+  /** For a direct port, the nodes with a ready replica. */
+  nodes: v.exactOptional(v.array(idSchema)),
+});
+type Claim = v.InferOutput<typeof claimSchema>;
 const recordSchema = v.array(
-  v.object({ deployment: idSchema, namespace: nameSchema, name: nameSchema, ...reachEntries }),
+  v.object({
+    deployment: idSchema,
+    namespace: nameSchema,
+    name: nameSchema,
+    ...reachEntries,
+    floatingIp: v.exactOptional(v.string()),
+    claims: v.exactOptional(v.array(claimSchema)),
+  }),
 );
 /**
  * Time after startup for leaders to push the endpoints of the persisted deployments. Afterwards, this node
@@ -26,11 +51,19 @@ const writeIntervalMs = 500;
 
 type Known = Pick<
   DeploymentEndpoints,
-  "deployment" | "namespace" | "name" | "aliases" | "aliasMaps" | "private"
->;
+  "deployment" | "namespace" | "name" | "aliases" | "aliasMaps" | "private" | "floatingIp"
+> & { readonly claims?: readonly Claim[] };
+
+/** The fleet's floating IPs and public ports. */
+export interface Openings {
+  readonly floatingIps: readonly string[];
+  readonly balanced: readonly HostPort[];
+  readonly direct: readonly (HostPort & { readonly nodes: readonly NodeId[] })[];
+}
 
 export interface KnownReachPorts extends PersistedRecordPorts {
   readonly endpointsDriver: Pick<EndpointsDriver, "follow" | "unfollow">;
+  readonly discovery: { readonly isPartial: boolean };
   readonly overlay: Pick<Overlay, "setPrivateDeployments">;
 }
 
@@ -41,6 +74,7 @@ export class KnownReach {
   /** Deployment names by namespace and alias, built lazily. */
   #byAlias: ReadonlyMap<string, readonly string[]> | undefined;
   #byAliasMap: ReadonlyMap<string, readonly string[]> | undefined;
+  #openings: Openings | undefined;
   /** Deployments that are known only from disk and may have been deleted. */
   readonly #unconfirmed = new Set<DeploymentId>();
   /** The unconfirmed deployments that this node has subscribed to, until their current state arrives. */
@@ -71,6 +105,10 @@ export class KnownReach {
   close(): void {
     this.#record.close();
     this.#cancelVerify();
+  }
+
+  get openings(): Openings {
+    return (this.#openings ??= openingsOf([...this.#known.values()]));
   }
 
   /** Returns the deployments in the namespace that have this alias. */
@@ -105,12 +143,13 @@ export class KnownReach {
       if (this.#verifying.delete(deployment)) this.#ports.endpointsDriver.unfollow(deployment);
     }
     const before = this.#known.get(deployment);
-    const known = endpoints === undefined ? undefined : knownOf(endpoints);
+    const known = endpoints === undefined ? undefined : knownOf(endpoints, this.#ports.discovery.isPartial);
     if (JSON.stringify(known) === JSON.stringify(before)) return;
     if (known === undefined) this.#known.delete(deployment);
     else this.#known.set(deployment, known);
     this.#byAlias = undefined;
     this.#byAliasMap = undefined;
+    this.#openings = undefined;
     this.#record.saveInBackground(() => [...this.#known.values()]);
   }
 
@@ -135,16 +174,49 @@ export class KnownReach {
   }
 }
 
-/** Returns the record to persist, or undefined if the deployment has no aliases and is not private. */
-function knownOf(endpoints: DeploymentEndpoints): Known | undefined {
-  const { deployment, namespace, name, aliases, private: isPrivate } = endpoints;
+/** Returns the record to persist, or undefined if the deployment has nothing to persist. */
+function knownOf(endpoints: DeploymentEndpoints, isPartial: boolean): Known | undefined {
+  const { deployment, namespace, name, aliases, private: isPrivate, floatingIp } = endpoints;
+  // With a partial view, a port that one deployment publishes may be another's on the next machine.
+  const claims = isPartial || isDocument(endpoints) ? undefined : claimsOf(endpoints);
   const aliasMaps = endpoints.aliasMaps?.map((alias) => ({ name: alias.name }));
-  if ((aliases ?? aliasMaps ?? isPrivate) === undefined) return undefined;
+  if ((aliases ?? aliasMaps ?? isPrivate ?? floatingIp ?? claims) === undefined) return undefined;
   return {
     deployment,
     namespace,
     name,
-    ...omitUndefined({ private: isPrivate, aliases, aliasMaps }),
+    ...omitUndefined({ private: isPrivate, aliases, aliasMaps, floatingIp, claims }),
+  };
+}
+
+function claimsOf({ ports, exposure, replicas }: DeploymentEndpoints): readonly Claim[] | undefined {
+  const claims = ports
+    .filter(({ published }) => isFixed(published))
+    .map((port) => ({
+      place: placeOf(port),
+      isPublic: admitsEveryone(port, exposure),
+      ...(port.direct && { nodes: replicas.map(({ node }) => node) }),
+    }));
+  return claims.length === 0 ? undefined : claims;
+}
+
+/** Omits a port whose rival claim is private or direct, because on some machines the port may not be the public one. */
+function openingsOf(known: readonly Known[]): Openings {
+  const all = known.flatMap(({ claims = [] }) => claims);
+  const limited = Map.groupBy(
+    all.filter(({ isPublic, nodes }) => !isPublic || nodes !== undefined),
+    ({ place }) => place.port,
+  );
+  const open = all.filter(
+    (claim) =>
+      claim.isPublic &&
+      limited.get(claim.place.port)?.some((one) => one !== claim && portsConflict(one.place, claim.place)) !==
+        true,
+  );
+  return {
+    floatingIps: known.flatMap(({ floatingIp }) => floatingIp ?? []),
+    balanced: open.flatMap(({ place, nodes }) => (nodes === undefined ? [place] : [])),
+    direct: open.flatMap(({ place, nodes }) => (nodes === undefined ? [] : [{ ...place, nodes }])),
   };
 }
 

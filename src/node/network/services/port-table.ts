@@ -6,6 +6,7 @@
 import { isFixed, type TakenPort } from "../../../core/placement/promise-table.ts";
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
+import { exposureOf } from "../../../model/network/exposure.ts";
 import { isCovered } from "../../../model/network/port-claims.ts";
 import { portsConflict, placeOf, type HostPort } from "../../../model/network/host-port.ts";
 import type { PortSpec } from "../../../model/deployment/spec.ts";
@@ -16,7 +17,7 @@ import { aliasIdOf } from "../../../wire/encoding/digest.ts";
 /** The fields of a deployment that determine port ownership. */
 export type PortClaimant = Pick<
   DeploymentEndpoints,
-  "deployment" | "namespace" | "name" | "declaredMs" | "ports" | "portsClaimedMs" | "aliasMaps"
+  "deployment" | "namespace" | "name" | "declaredMs" | "ports" | "portsClaimedMs" | "aliasMaps" | "exposure"
 >;
 
 export interface HeldPort {
@@ -89,8 +90,15 @@ export class PortTable {
         port.direct === undefined &&
         this.#ownerOf(port)?.deployment === deployment,
     );
-    return owned.map((port) => {
-      const sharers = this.#claimantsOf(port).filter((one) => sharePort(claimant, one, placeOf(port)));
+    return owned.map((declared) => {
+      const sharers = this.#claimantsOf(declared).filter((one) =>
+        sharePort(claimant, one, placeOf(declared)),
+      );
+      // An alias's port leads to all of these deployments, so each of them must have opened it.
+      const isPrivate = [claimant, ...sharers].some(
+        ({ exposure }) => exposureOf(declared, exposure) === "private",
+      );
+      const port: OverlayPort = isPrivate ? { ...declared, isPrivate } : declared;
       const [alias] = sharers.flatMap((one) => aliasBehind(one, placeOf(port)) ?? []);
       const map = claimant.aliasMaps?.find(({ name }) => name === alias?.name);
       // The deployment's own service is enough for its ready replicas, and may prefer a local one.

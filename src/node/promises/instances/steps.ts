@@ -14,6 +14,7 @@ import type {
   StepFailure,
 } from "../../../core/supervisor/protocol.ts";
 import { replicaAddress } from "../../../model/network/address.ts";
+import { endpointAccessOf } from "../../../model/network/endpoint-access.ts";
 import type { ReplicaNetwork } from "../../../model/network/endpoints.ts";
 import { defined } from "../../../model/assert.ts";
 import { probeOf, startGraceMsOf } from "../../../model/container/health-check.ts";
@@ -253,7 +254,15 @@ export class InstanceSteps {
     const mode = networkMode === undefined ? {} : { networkMode };
     const from = terms.template.oneOff?.from;
     const counted = from === undefined ? {} : { countsAs: `${terms.namespace}/${from}` };
-    const spec = { id: endpointId, owner, ipv6, ports, ...mode, ...counted };
+    const spec = {
+      id: endpointId,
+      owner,
+      ipv6,
+      ports,
+      ...mode,
+      ...counted,
+      ...endpointAccessOf(terms.template),
+    };
     // `namesAt` is called only for its wait: it resolves once the node has joined the overlay, or is known
     // not to. The replica's address then comes from the node's block, if there is one.
     await this.#ports.namesAt();

@@ -28,7 +28,7 @@ export class EndpointAllocator {
 
   /** Builds the record for `spec`. The IPv4 address of the previous record, `before`, is kept if possible. */
   recordOf(spec: EndpointSpec, claims: PortClaims, before: EndpointRecord | undefined): EndpointRecord {
-    const { id, ipv6, owner, countsAs, networkMode } = spec;
+    const { id, ipv6, owner, countsAs, networkMode, reach, hostPorts } = spec;
     const others = this.#ports.records.all().filter((record) => record.id !== id);
     const chosenPorts = claims.choose(spec, others);
     const ports = [...spec.ports.filter(({ published }) => published !== anyPort), ...chosenPorts];
@@ -44,7 +44,7 @@ export class EndpointAllocator {
       ports,
       chosenPorts,
       owner,
-      ...omitUndefined({ countsAs, networkMode }),
+      ...omitUndefined({ countsAs, networkMode, reach, hostPorts }),
     };
     return block === undefined ? record : { ...record, fleetIpv4: ipv4 };
   }

@@ -6,15 +6,18 @@
 import { mkdirSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { writeIfChanged } from "../../../../linux/files.ts";
-import { networkModes, type PortSpec } from "../../../../model/deployment/spec.ts";
+import { destinations, networkModes, type PortSpec } from "../../../../model/deployment/spec.ts";
+import type { EndpointAccess } from "../../../../model/network/endpoint-access.ts";
 import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import type { Endpoint } from "../../../../ports/fabric.ts";
 import type { HoldSpec } from "../../../../ports/holds.ts";
 import { canonicalIpv6, isIpv6 } from "../../../../linux/network/addresses.ts";
 
-export interface EndpointRecord extends Omit<Endpoint, "network" | "hasHold"> {
+export interface EndpointRecord extends Omit<Endpoint, "network" | "hasHold">, EndpointAccess {
   /** The ports as published, including the automatically assigned ones. */
   readonly ports: readonly PortSpec[];
+  /** As in `Fabric.setPrivatePorts`. */
+  readonly privatePorts?: readonly PortSpec[];
   /** The replica's name, for messages (`EndpointSpec.owner`). */
   readonly owner: string;
   readonly countsAs?: string;
@@ -110,11 +113,14 @@ function parseRecord(text: string): EndpointRecord | undefined {
   const networkNamespace = stringField(value, "networkNamespace");
   if (id === undefined || ipv4 === undefined || ipv6 === undefined) return undefined;
   if (networkNamespace === undefined || !isIpv6(ipv6)) return undefined;
-  const list: unknown = "ports" in value ? value.ports : undefined;
-  if (!Array.isArray(list)) return undefined;
-  const ports = list.map(parsePort).filter((port) => port !== undefined);
-  const chosen: unknown = "chosenPorts" in value ? value.chosenPorts : undefined;
-  const chosenPorts = Array.isArray(chosen) ? chosen.map(parsePort).filter((port) => port !== undefined) : [];
+  const [ports, chosenPorts = [], privatePorts, hostPorts] = [
+    "ports",
+    "chosenPorts",
+    "privatePorts",
+    "hostPorts",
+  ].map((name) => listField(value, name)?.flatMap((port) => parsePort(port) ?? []));
+  if (ports === undefined) return undefined;
+  const reach = listField(value, "reach")?.flatMap((text) => destinations.filter((one) => one === text));
   const owner = stringField(value, "owner") ?? id;
   const countsAs = stringField(value, "countsAs");
   const fleetIpv4 = stringField(value, "fleetIpv4");
@@ -127,7 +133,14 @@ function parseRecord(text: string): EndpointRecord | undefined {
     ports,
     chosenPorts,
     owner,
-    ...omitUndefined({ countsAs, networkMode, hold: parseHold(Reflect.get(value, "hold")) }),
+    ...omitUndefined({
+      countsAs,
+      networkMode,
+      reach,
+      hostPorts,
+      privatePorts,
+      hold: parseHold(Reflect.get(value, "hold")),
+    }),
   };
   return fleetIpv4 === undefined ? record : { ...record, fleetIpv4 };
 }
@@ -153,6 +166,11 @@ function parsePort(value: unknown): PortSpec | undefined {
     ...(isLocal ? { local: true } : {}),
     ...omitUndefined({ address }),
   };
+}
+
+function listField(value: object, name: string): readonly unknown[] | undefined {
+  const field: unknown = Reflect.get(value, name);
+  return Array.isArray(field) ? field : undefined;
 }
 
 function stringField(value: object, name: string): string | undefined {

@@ -6,7 +6,8 @@ import { defined } from "../../../../model/assert.ts";
 import { addressFamilies, type AddressFamily } from "../../../../model/network/endpoints.ts";
 import { replicaGateway } from "../../../../ports/fabric.ts";
 import type { EndpointRecord } from "./endpoint-records.ts";
-import { dockerResolver, internalGroup } from "../fabric-table.ts";
+import { linkGroupOf } from "../access/access-rules.ts";
+import { dockerResolver } from "../fabric-table.ts";
 import type { FabricNamespace } from "../fabric-namespace.ts";
 import type { FabricVeth } from "../fabric-veth.ts";
 import { addressHex } from "../../../../linux/network/addresses.ts";
@@ -228,7 +229,7 @@ export class EndpointWiring {
     try {
       addVethPair(this.#fabric, {
         name: this.linkName(record.id),
-        group: record.networkMode === "internal" ? internalGroup : interfaceGroup(this.#key),
+        group: linkGroupOf(record) ?? interfaceGroup(this.#key),
         mtuBytes,
         peer: { name: linkInside, namespace: record.networkNamespace },
       });

@@ -125,7 +125,7 @@ export class PortClaims {
   #otherFleet(place: HostPort): string | undefined {
     const { packetFilter } = this.#ports;
     const { port, protocol, address } = place;
-    const onAll = ["publish4", machineSets.port[0]];
+    const onAll = ["publish4", "private4", machineSets.port[0], machineSets.privatePort[0]];
     const version = address?.includes(":") === true ? 1 : 0;
     const onOne =
       address === undefined ? [] : [`${protocol}${[4, 6][version]}`, machineSets.at[protocol][version]];

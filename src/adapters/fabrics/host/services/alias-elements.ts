@@ -2,9 +2,9 @@
 import type { NodeId } from "../../../../model/ids.ts";
 import type { OverlayAlias, OverlayReplica } from "../../../../ports/overlay.ts";
 import { ipv4Bytes } from "../../../../linux/network/addresses.ts";
-import { portBytes } from "../nft-table.ts";
+import { portBytes, portKey } from "../nft-table.ts";
 import type { ElementChange } from "./managed-elements.ts";
-import { markOf, parseMark, portKey, type ElementsOf } from "./service-elements.ts";
+import { markOf, parseMark, type ElementsOf } from "./service-elements.ts";
 import { aliasSets, fabricSets } from "./service-tables.ts";
 import { arrangeSlots, replicasFor } from "./slots.ts";
 

@@ -132,6 +132,10 @@ export class Balancer {
     this.#changes++;
   }
 
+  async applyAccess(): Promise<void> {
+    await this.#ports.applyAccess();
+  }
+
   async setService(service: OverlayService): Promise<ServicePlace> {
     const { node } = defined(this.#place, "the balancer, which must be joined before a service is set");
     const { deployment, name, clientsWait = false } = service;

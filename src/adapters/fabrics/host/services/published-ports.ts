@@ -7,22 +7,32 @@ import { placeOf } from "../../../../model/network/host-port.ts";
 import type { PortSpec } from "../../../../model/deployment/spec.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
 import type { NetlinkSocket } from "../../../../linux/network/netlink.ts";
+import type { AccessSets } from "../access/access-sets.ts";
+import { portKey } from "../nft-table.ts";
 import { portsInUse, sockDiagFamily } from "../kernel/sock-diag.ts";
 import { changesTo, type ElementChange } from "./managed-elements.ts";
 import { ManagedTable, type NetfilterAccess } from "./managed-table.ts";
-import { portElements, portKey } from "./service-elements.ts";
-import { machineSets } from "./service-tables.ts";
+import { portElements } from "./service-elements.ts";
+import { machineAccessSets, machineSets } from "./service-tables.ts";
 
 export interface HostNetfilterAccess extends NetfilterAccess {
+  readonly accessSets: Pick<AccessSets, "apply">;
   /** Deletes the conntrack entries of UDP flows to a host port (see `PacketFilter`). */
   readonly deleteUdpConntrack: (port: number) => void;
 }
 
+/** The sets of the ports that are published on all addresses. They have the same keys. */
+const everyAddressSets = [
+  ...machineSets.port,
+  ...machineSets.privatePort,
+  machineSets.private,
+  machineSets.local,
+];
 /**
  * The nftables sets whose contents depend only on the services. `machineSets.held` is left out, because it
  * also depends on the host's listening sockets.
  */
-const portSets = [...machineSets.port, ...Object.values(machineSets.at).flat(), machineSets.local];
+const portSets = [...everyAddressSets, ...Object.values(machineSets.at).flat()];
 
 interface Publication {
   readonly elements: readonly ElementChange[];
@@ -34,10 +44,11 @@ export class PublishedPorts {
   readonly #table: ManagedTable;
   readonly #sockets: NetlinkSocket;
   readonly #publications = new Map<DeploymentId, Publication>();
+  #isWritten = false;
 
   constructor(side: HostNetfilterAccess, table: string) {
     this.#side = side;
-    const sets = [...portSets, machineSets.held];
+    const sets = [...portSets, machineSets.held, ...machineAccessSets];
     this.#table = new ManagedTable(side, { table, sets });
     this.#sockets = side.openNetlink(sockDiagFamily);
   }
@@ -45,6 +56,12 @@ export class PublishedPorts {
   /** See `ManagedTable.write`. */
   async write(...texts: readonly string[]): Promise<void> {
     await this.#table.write(...texts);
+    this.#isWritten = true;
+    await this.applyAccess();
+  }
+
+  async applyAccess(): Promise<void> {
+    if (this.#isWritten) await this.#side.accessSets.apply(this.#table, machineAccessSets);
   }
 
   async set(
@@ -70,8 +87,13 @@ export class PublishedPorts {
       return this.#table.change(what, []);
     const numbers = new Set([...before.ports, ...ports].map(({ published }) => published));
     const wanted = this.#wanted((one) => one.ports.some(({ published }) => numbers.has(published)));
-    const touched = [...before.elements, ...elements].map(({ set, key }) => {
-      return { set, key, value: wanted.get(`${set} ${key}`) };
+    // A previous agent run may have left the port in another set, with other clients.
+    const places = [...before.elements, ...elements].flatMap(({ set, key }) =>
+      (everyAddressSets.some((one) => one === set) ? everyAddressSets : [set]).map((one) => `${one} ${key}`),
+    );
+    const touched = [...new Set(places)].map((place) => {
+      const [set = "", key = ""] = place.split(" ");
+      return { set, key, value: wanted.get(place) };
     });
     await this.#table.change(what, [...touched, ...this.#held()]);
     // Delete the conntrack entries of changed UDP ports. A sender that never pauses would otherwise keep its
@@ -103,6 +125,7 @@ export class PublishedPorts {
   }
 
   async remove(): Promise<void> {
+    this.#isWritten = false;
     await this.#table.remove();
   }
 

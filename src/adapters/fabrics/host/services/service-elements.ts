@@ -4,10 +4,9 @@
  */
 import type { OverlayPort, OverlayReplica } from "../../../../ports/overlay.ts";
 import { addressHex, ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
-import { portBytes } from "../nft-table.ts";
+import { portBytes, portKey } from "../nft-table.ts";
 import type { ElementChange } from "./managed-elements.ts";
 import { fabricSets, machineSets } from "./service-tables.ts";
-import type { Protocol } from "../../../../model/network/protocol.ts";
 
 interface AddressPair {
   readonly ipv4: string;
@@ -121,7 +120,7 @@ export function portElements(
   addressOf: (alias: string) => string,
 ): readonly ElementChange[] {
   return ports.flatMap(
-    ({ protocol, published, container, local, address: at, alias }): readonly ElementChange[] => {
+    ({ protocol, published, container, local, address: at, alias, isPrivate }): readonly ElementChange[] => {
       if (published === undefined) return [];
       if (at !== undefined) {
         const version = at.includes(":") ? 1 : 0;
@@ -132,21 +131,18 @@ export function portElements(
       const key = portKey(protocol, published);
       return [
         ...hexPair(service).map((address, index) => ({
-          set: machineSets.port[index === 0 ? 0 : 1],
+          set: (isPrivate === true ? machineSets.privatePort : machineSets.port)[index === 0 ? 0 : 1],
           key,
           value:
             alias && index === 0
               ? ipv4Bytes(addressOf(alias.id)).toString("hex") + portBytes(alias.port)
               : address + portBytes(container),
         })),
+        ...(isPrivate === true ? [{ set: machineSets.private, key, value: "" }] : []),
         ...(local === true ? [{ set: machineSets.local, key, value: "" }] : []),
       ];
     },
   );
-}
-
-export function portKey(protocol: Protocol, port: number): string {
-  return (protocol === "tcp" ? "06" : "11") + "000000" + portBytes(port);
 }
 
 /** Marks are in host byte order, unlike all other values here. */

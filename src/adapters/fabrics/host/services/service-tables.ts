@@ -16,7 +16,9 @@
 import { nodeAddress } from "../../../../model/network/address.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import { replicaGateway } from "../../../../ports/fabric.ts";
+import { declareSets, privateClientRules } from "../access/access-rules.ts";
 import { uplink } from "../fabric-table.ts";
+import { translatePorts } from "../nft-table.ts";
 /**
  * Maximum number of backends per service on one node. The slot number uses the lowest bits of the packet
  * mark, which nothing else uses at that point.
@@ -46,6 +48,10 @@ export const aliasSets = { count: "alias_count", slot: "alias_slot", target: "al
 export const machineSets = {
   /** Maps a host protocol and port to a service address and port. */
   port: ["service_port4", "service_port6"],
+  /** Like `port`, for private ports. Only a private client reaches these maps, so a missing element opens nothing. */
+  privatePort: ["service_private4", "service_private6"],
+  /** The keys of `privatePort`. */
+  private: "service_private",
   /** For each protocol, maps a host address and port to a service address and port. */
   at: { tcp: ["service_tcp4", "service_tcp6"], udp: ["service_udp4", "service_udp6"] },
   /** Protocols and ports that are forwarded only for the host's own connections. */
@@ -53,6 +59,8 @@ export const machineSets = {
   /** Protocols and ports on which host processes listen. */
   held: "service_held",
 } as const;
+
+export const machineAccessSets = ["machines4", "machines6"] as const;
 
 /**
  * With these priorities, the chains run before those of Muster's other tables, whichever table was written
@@ -191,12 +199,8 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
 export function machineTable(options: MachineTableOptions): string {
   const { table, node, fleetPrefix, range, link, ipv4 } = options;
   const ipv6 = nodeAddress(fleetPrefix, node, "machine");
-  // Two workarounds: nft before 0.9.9 needs a match on a single protocol ahead of the map lookup, and nft
-  // before 1.0.0 needs the words `addr . port`.
-  const translate = ["tcp", "udp"].flatMap((protocol) => [
-    `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to meta l4proto . th dport map @${machineSets.port[0]}`,
-    `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to meta l4proto . th dport map @${machineSets.port[1]}`,
-  ]);
+  const translate = translatePorts(machineSets.port);
+  const isPrivate = `meta l4proto . th dport @${machineSets.private}`;
   // Rules for ports that are published on one address. There is one map per protocol, because old nft
   // versions require a map's key to have as many parts as its value.
   const translateAt = (["tcp", "udp"] as const).flatMap((protocol) => [
@@ -213,16 +217,22 @@ export function machineTable(options: MachineTableOptions): string {
   ];
   return tableText(table, {
     sets: [
-      `map ${machineSets.port[0]} { type inet_proto . inet_service : ipv4_addr . inet_service; }`,
-      `map ${machineSets.port[1]} { type inet_proto . inet_service : ipv6_addr . inet_service; }`,
+      ...[machineSets.port, machineSets.privatePort].flatMap(([four, six]) => [
+        `map ${four} { type inet_proto . inet_service : ipv4_addr . inet_service; }`,
+        `map ${six} { type inet_proto . inet_service : ipv6_addr . inet_service; }`,
+      ]),
       ...Object.values(machineSets.at).flatMap(([four, six]) => [
         `map ${four} { type ipv4_addr . inet_service : ipv4_addr . inet_service; }`,
         `map ${six} { type ipv6_addr . inet_service : ipv6_addr . inet_service; }`,
       ]),
-      `set ${machineSets.local} { type inet_proto . inet_service; }`,
-      `set ${machineSets.held} { type inet_proto . inet_service; }`,
+      ...[machineSets.local, machineSets.held, machineSets.private].map(
+        (set) => `set ${set} { type inet_proto . inet_service; }`,
+      ),
+      ...declareSets(machineAccessSets).map((set) => set.replace("TABLE ", "")),
     ],
     chains: [
+      { name: "service_private_client", rules: privateClientRules(`iifname "${link}"`) },
+      { name: "service_private_port", rules: translatePorts(machineSets.privatePort) },
       {
         name: "service_inbound",
         hook: hooks.inbound,
@@ -231,12 +241,19 @@ export function machineTable(options: MachineTableOptions): string {
           ...translateAt,
           `meta l4proto . th dport @${machineSets.local} accept`,
           ...translate,
+          `${isPrivate} fib daddr type local jump service_private_client`,
+          `${isPrivate} jump service_private_port`,
         ],
       },
       {
         name: "service_own",
         hook: hooks.own,
-        rules: [`meta l4proto . th dport @${machineSets.held} accept`, ...translateAt, ...translate],
+        rules: [
+          `meta l4proto . th dport @${machineSets.held} accept`,
+          ...translateAt,
+          ...translate,
+          `${isPrivate} jump service_private_port`,
+        ],
       },
       {
         name: "service_outbound",

@@ -2,11 +2,11 @@
  * The tunnel's nftables tables, as `nft` scripts: one in the fabric and one in the host namespace. The rules
  * are static, and the nodes are set elements.
  */
-import { nodeAddress } from "../../../../model/network/address.ts";
+import { machineIpv4, nodeAddress } from "../../../../model/network/address.ts";
 import type { OverlayPlace } from "../../../../ports/overlay.ts";
 import { senderMark } from "../rules/sender-mark.ts";
 import { tunnelLinks } from "./kernel-entry.ts";
-import { fabricIpv4, machineIpv4, vniOf } from "./tunnel-entries.ts";
+import { fabricIpv4, vniOf } from "./tunnel-entries.ts";
 
 /** Maps a node's tunnel MAC address to the mark for connections from that node. */
 export const entrySet = "tunnel_entry";

@@ -259,11 +259,6 @@ export function fabricIpv4(block: string): string {
   return formatIpv4(rangeOf(block).base + 1);
 }
 
-/** Returns the host's address, which is the second usable one in the node's block. */
-export function machineIpv4(block: string): string {
-  return formatIpv4(rangeOf(block).base + 2);
-}
-
 /** Returns the block's network address, in hexadecimal. */
 export function networkBytes(block: string): string {
   return rangeOf(block).base.toString(16).padStart(8, "0");
