@@ -212,7 +212,7 @@ test.if(isLong).each([
     if (hasConflict) await valueOf(deployments.declare(winner, { ...write(), createOnly: false }));
     world.net.healAll();
     await world.run(60_000);
-    expect((await inspect()).spec).toEqual(await valueOf(deployments.sealed(winner)));
+    expect(withoutEmptyReach((await inspect()).spec)).toEqual(await valueOf(deployments.sealed(winner)));
     expect(contents()).toEqual(Array(3).fill(winner.template.ownConfigs?.[0]?.content));
     expect(log.some((line) => line.includes("conflict: a change"))).toBe(hasConflict);
   }

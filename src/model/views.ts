@@ -265,7 +265,7 @@ export interface HeldUpdateView {
   readonly peak?: number;
   /** The resources that one replica counts towards a quota. */
   readonly limits: ReplicaLimits;
-  /** The update is from 0.5.0, and reaches machines and metadata. */
+  /** The update has no `reach`, and so reaches machines and metadata. */
   readonly keepsReach?: true;
   /** The update's host access. Absent if it has none. */
   readonly machineAccess?: readonly OpenEnum<MachineAccess>[];
@@ -327,7 +327,7 @@ export interface FormerVersionView extends TemplateUse {
    * secrets.
    */
   readonly contents?: string;
-  /** The version is from 0.5.0, and reaches machines and metadata. */
+  /** The version has no `reach`, and so reaches machines and metadata. */
   readonly keepsReach?: true;
   /** The version's host access. Absent if it has none. */
   readonly machineAccess?: readonly OpenEnum<MachineAccess>[];

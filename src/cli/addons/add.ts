@@ -76,7 +76,7 @@ export function registerAdd(program: Program, context: CliContext): void {
           "choose another name with --name or another namespace with -n, or delete that deployment first",
         );
       const quota = await quotaOf(client, self).catch(withoutAgent);
-      // A version that is stored during the upgrade from 0.5.0 reaches machines without the field.
+      // A version that is stored while a machine has protocol 6 reaches machines without the field.
       const supportsReach =
         before?.template.reach !== undefined || (await isUpgraded(client).catch(withoutAgent));
       const { declarations, declaring, kept } = buildAddonDeclaration(

@@ -1,4 +1,4 @@
-/** Recognizes the versions of 0.5.0, which have no `reach` and keep all destinations. */
+/** Recognizes the versions from before protocol 7, which have no `reach` and keep all destinations. */
 import type { ReplicaTemplate } from "../deployment/spec.ts";
 import { baseHash } from "../deployment/spec-version.ts";
 import type { DeploymentView } from "../views.ts";

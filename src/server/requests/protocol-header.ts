@@ -9,7 +9,7 @@ export const protocolHeader: HeaderDoc = {
     "The client's newest protocol version. From 7 on, a deployment that is read has its empty `reach`. Agents of the previous release require the header for changes of Kubernetes workloads and claims.",
 };
 
-/** A client of 0.5.0 would include `reach: []` in the template's hash, and take every deployment for changed. */
+/** A client of protocol 6 would include `reach: []` in its hashes, and take every deployment for changed. */
 export function viewFor(headers: Headers, view: DeploymentView): DeploymentView {
   return Number(headers.get(protocolHeader.name)) >= 7
     ? view

@@ -41,7 +41,7 @@ import { warningFields } from "../schemas/warnings.ts";
 import { withFit } from "../encoding/fit.ts";
 
 const keepsReach = v.exactOptional(
-  described(v.literal(true), "The version is from 0.5.0, and reaches machines and metadata services."),
+  described(v.literal(true), "The version predates `reach`, and reaches machines and metadata services."),
 );
 
 const optional = v.exactOptional;

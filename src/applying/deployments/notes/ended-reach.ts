@@ -1,4 +1,4 @@
-/** Announces the change with which a deployment of 0.5.0 loses its access to machines and metadata services. */
+/** Announces the change with which a deployment without `reach` loses its access to machines and metadata. */
 import { isUpgraded } from "../../../client/earlier-release.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { FileMessage } from "../../../kubernetes/files/file-object.ts";

@@ -1,4 +1,4 @@
-/** Adds `reach: []` to a declared template, unless a version of 0.5.0 keeps its destinations. */
+/** Adds `reach: []` to a declared template, unless a stored version without the field keeps its destinations. */
 import { waitingUpdate } from "../../../core/cohort/versions/held-update.ts";
 import { unconfirmedMachine } from "../../../core/routing/census.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -10,7 +10,7 @@ import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { membersBehind } from "../../fleet/membership/fleet-state.ts";
 import type { CurrentDeployment } from "./image-tags.ts";
 
-/** Returns whether a machine is known to run 0.5.0. A census that is still missing is no such evidence. */
+/** Returns whether a machine is known to have protocol 6. A census that is still missing is no such evidence. */
 export function hasEarlierRelease(discovery: Discovery): boolean {
   const behind = discovery.behind(7);
   if (!behind.includes(unconfirmedMachine)) return behind.length > 0;
