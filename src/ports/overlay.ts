@@ -195,8 +195,8 @@ export interface OverlayPath extends Pick<OverlayPeer, "node" | "address" | "nat
    */
   readonly isHeard: boolean;
   readonly isEncrypted: boolean;
-  /** The path needs WireGuard, and one end has none. `OverlayView.problems` has the remedy. */
-  readonly lacksKey?: true;
+  /** This node refuses the path, as for a missing key or a small MTU. `OverlayView.problems` has the remedy. */
+  readonly isRefused?: true;
 }
 
 /** The overlay's status, as shown by `muster net`. */

@@ -205,8 +205,8 @@ export class NetworkRequests implements NetworkApi {
     // A member at the edge of a partial view may not have this node in its own view.
     const isUsed = (node: NodeId): boolean => this.#ports.network?.tunnels?.has(node) ?? true;
     const unresponsivePeers = paths.filter(
-      ({ node, roundTripMs, lacksKey }) =>
-        roundTripMs === undefined && lacksKey === undefined && isUsed(node),
+      ({ node, roundTripMs, isRefused }) =>
+        roundTripMs === undefined && isRefused === undefined && isUsed(node),
     );
     if (unresponsivePeers.length === 0) return [];
     const { membership } = this.#ports;

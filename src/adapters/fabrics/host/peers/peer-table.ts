@@ -217,12 +217,12 @@ export class PeerTable {
       .filter(
         ({ roundTripMs, unresponsiveSince }) => roundTripMs !== undefined || unresponsiveSince !== undefined,
       )
-      .map(({ peer, roundTripMs, unresponsiveSince, receivedAt, isSecured }) => ({
+      .map(({ peer, path, roundTripMs, unresponsiveSince, receivedAt, isSecured }) => ({
         node: peer.node,
         address: peer.address,
         ...(peer.nat === undefined ? {} : { nat: peer.nat }),
         isEncrypted: isSecured,
-        ...(lacksKey(peer) && { lacksKey: true }),
+        ...("problem" in path && { isRefused: true }),
         port:
           !isSecured && allowsPlain(peer)
             ? port
