@@ -116,8 +116,15 @@ describe.if(canRun("the overlay on small links", [...networkPrograms, "wg", "wir
           await call(rig.outside, [1_382, 1_232], targets.slice(-2));
           const later = await b.machine.attach(3, []);
           await call(later.networkNamespace, sizes, await publish(a.machine, a.endpoint, b.machine));
+          // The kernel now lists cached path MTUs among its routes, and a repair must leave those alone.
+          await rig.in(a.machine.fabric, "ip", "route", "add", "10.9.9.9", "dev", "vxf");
+          const { repairs } = await waitFor("a repair", async () => {
+            const view = await a.machine.view();
+            return view.repairs.length > 0 ? view : undefined;
+          });
+          expect(repairs.map(({ what }) => what)).toEqual(["route to 10.9.9.9/32 was unexpected"]);
           for (const { machine } of [a, b])
-            expect(await machine.view()).toMatchObject({ mtuBytes: 1_430, problems: [], repairs: [] });
+            expect(await machine.view()).toMatchObject({ mtuBytes: 1_430, problems: [] });
         },
       );
 

@@ -25,6 +25,7 @@ const protocolStatic = 4;
 const routeTypes = { unicast: 1, local: 2, blackhole: 6, throw: 9 } as const;
 const ruleActions = { table: 1, goto: 2, nothing: 3 } as const;
 const onLink = 4;
+const cloned = 0x200;
 export const tableMain = 254;
 export const tableLocal = 255;
 /** Default metric of IPv6 routes. */
@@ -217,11 +218,12 @@ export function isOurs(listed: ListedRoute): boolean {
   return listed.readUInt8(headerBytes + 5) === protocolStatic;
 }
 
-/** Parses a route message. Returns undefined for routes that the kernel manages for an address. */
+/** Parses a route message. Returns undefined for the kernel's own routes: for an address, or a cached path MTU. */
 export function parseRoute(
   listed: ListedRoute,
 ): (Route & { readonly table: number; readonly metric: number }) | undefined {
   if (listed.readUInt8(headerBytes + 5) === protocolKernel) return undefined;
+  if ((listed.readUInt32LE(headerBytes + 8) & cloned) !== 0) return undefined;
   const to = valueIn(listed, 1) ?? Buffer.alloc(listed.readUInt8(headerBytes) === familyV4 ? 4 : 16);
   const via = valueIn(listed, 5);
   return {
