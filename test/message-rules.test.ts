@@ -98,6 +98,8 @@ test("only the parser of causes matches the text of Muster's messages", () => {
     "addons/gitops/status.ts",
     "client/connection/host-flag-hints.ts",
     "client/ssh/remote-muster.ts",
+    // The reason for plain traffic, which 0.5.0 reports only as text.
+    "cli/machine/nodes/upgrade/plain-traffic.ts",
     // The error of a peer's handler, which the transport carries only as text.
     "wire/encoding/wire-error.ts",
     // Removes a refusal's claim that nothing changed, which holds only for its own attempt.

@@ -8,11 +8,11 @@ import type { NetworkView } from "../../src/model/network/network-views.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
-import { buildRelease } from "./release-programs.ts";
+import { buildRelease, missingRelease } from "./release-programs.ts";
 import { Requests } from "./requests.ts";
 
 const wireguard = ["wg", "wireguard-go"].filter((program) => Bun.which(program) === null);
-const missing = [...missingTools(), ...wireguard];
+const missing = [...missingTools(), ...wireguard, (await missingRelease()) ?? []].flat();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
 /** Serves HTTP, and echoes on port 7. */
