@@ -118,7 +118,7 @@ export class Encryption {
       return isNew;
     } catch (error) {
       const reason = errorMessage(error);
-      if (reason !== this.#reason) this.#log.info("WireGuard is not available", { reason });
+      if (reason !== this.#reason) this.#log.info("WireGuard is not in use", { reason });
       this.#reason = reason;
       this.#index = undefined;
       this.#nextTry = now + retryMs;
