@@ -18,12 +18,17 @@ export class Requests {
   readonly #process: Bun.Subprocess<"pipe", "pipe", "inherit">;
   #result: Promise<RequestResults> | undefined;
 
-  /** `host` replaces the `Host` header. */
-  constructor(fleet: Fleet, urls: readonly string[], host?: string) {
-    const inSwitch = ["nsenter", `--net=/run/netns/muster-${fleet.name}-sw`, "--"];
+  /** `host` replaces the `Host` header. `namespace` is the path of the client's network namespace. */
+  constructor(
+    fleet: Fleet,
+    urls: readonly string[],
+    host?: string,
+    namespace = `/run/netns/muster-${fleet.name}-sw`,
+  ) {
+    const enter = ["nsenter", `--net=${namespace}`, "--"];
     const words = [process.execPath, join(import.meta.dir, "steady-requests.ts"), ...urls];
     if (host !== undefined) words.push(`--host=${host}`);
-    this.#process = Bun.spawn([...inSwitch, ...words], { stdio: ["pipe", "pipe", "inherit"] });
+    this.#process = Bun.spawn([...enter, ...words], { stdio: ["pipe", "pipe", "inherit"] });
   }
 
   /** Stops the requests and returns the result. Repeated calls return the same result. */

@@ -11,6 +11,7 @@ import { join } from "node:path";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import type { DeploymentView, StatusView } from "../../src/model/views.ts";
 import { innerPid } from "../../src/lab/processes.ts";
+import { machineAddress4 } from "../../src/lab/switch.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
@@ -30,13 +31,16 @@ if (missing.length > 0) console.log(`the upgrade is left out; missing: ${missing
 const isSkipped = missing.length > 0 && process.env["CI"] !== "true";
 
 const port = 8080;
+/** The published port of the deployment `open`, and the port of a host process that its replica uses. */
+const [openPort, hostPort] = [8081, 9100];
+const publicClient = "198.51.100.7";
 const wait = "trap 'exit 0' TERM; while :; do sleep 3600 & wait $!; done";
 const stateCommands = [
   "store set notes colour blue",
   "access add ann --role viewer",
   "namespace quota office --replicas 7",
 ];
-const untouched = ["web", "store", "again", "notes", "shop-db", "shop-web"];
+const untouched = ["web", "open", "store", "again", "notes", "shop-db", "shop-web"];
 /** In a quiescent fleet, each datagram is a ping or an ack without gossip: 140 bytes including headers. */
 const gossipBytes = 180;
 /** Longer than the interval between full state exchanges, in which members learn how others see them. */
@@ -71,6 +75,8 @@ describe.skipIf(isSkipped)("an upgrade", () => {
   describe("of a fleet of three", () => {
     let fleet: Fleet;
     let requests: Requests;
+    /** The requests of a public client to `open`, and of its replica to the host processes. */
+    let openRequests: readonly Requests[] = [];
     let writes: Writes;
     let before: readonly string[];
     let history: readonly string[];
@@ -130,6 +136,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(await apply(release, "n1", "notes", notes)).toMatchObject({ code: 0 });
       for (const replica of ["notes/0", "notes/1"])
         await by(release, fleet, "n1", "exec", replica, ...shell(`echo ${replica} >/notes/file`));
+      await applyOpen(release);
       before = containers();
       history = await eventsOf("web");
       await mustRun(["umoci", "insert", "--image", `${layout}:1`, "--tag", "2", import.meta.path, "/late"]);
@@ -137,12 +144,13 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       const addresses = (await fleet.status()).map(({ address }) => `http://${address}:${port}/`);
       startupLogs = new Set(await logLines());
       requests = new Requests(fleet, addresses);
+      openRequests = await startOpenRequests();
       writes = new Writes(fleet, [release, binaryPath]);
     });
     afterAll(async () => {
       try {
         await writes?.pause();
-        await requests?.end();
+        await Promise.all([requests, ...openRequests].map((one) => one?.end()));
       } finally {
         await fleet?.down();
         await rm(programs, { recursive: true, force: true });
@@ -159,6 +167,45 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(await by(program, fleet, machine, "exec", "shop-web", "--", "cat", "/files/runs")).toBe(
         "migrated\n",
       );
+    }
+
+    /** Applies a web server whose file, by default, does not say whether its port is public. */
+    async function applyOpen(program: string, fields: object = {}): Promise<string> {
+      const command = ["sh", "-c", `hostname >/tmp/index.html; httpd -p 80 -h /tmp; ${wait}`];
+      const manifest = { replicas: 1, command, ports: [`${openPort}:80`], ...fields };
+      const applied = await apply(program, "n1", "open", manifest);
+      expect(applied).toMatchObject({ code: 0 });
+      return applied.out;
+    }
+
+    const urlsOf = (number: number): readonly string[] =>
+      [1, 2, 3].map((index) => `http://${machineAddress4(index)}:${number}/`);
+    const openNamespace = (): string => `/proc/${fleet.containers("open")[0]?.pids[0]}/ns/net`;
+
+    /** Waits until curl ends with this exit code at every machine: 0 after a response, and 7 after a refusal. */
+    async function untilCurlExits(
+      code: number,
+      number: number,
+      namespace = `/run/netns/muster-${fleet.name}-sw`,
+    ): Promise<void> {
+      for (const url of urlsOf(number))
+        await waitFor(`curl ${url} exits with ${code}`, async () => {
+          const ran = await run(["nsenter", `--net=${namespace}`, "curl", "-sSm5", "--noproxy", "*", url]);
+          return ran.code === code || notYet(JSON.stringify(ran));
+        });
+    }
+
+    /** Gives the switch's connections a public source address, and starts a host process on each machine. */
+    async function startOpenRequests(): Promise<readonly Requests[]> {
+      await fleet.inSwitch("ip", "address", "add", publicClient, "dev", "lo");
+      await fleet.inSwitch("ip", "route", "add", "10.99.0.0/24", "dev", "br0", "src", publicClient);
+      const serve = `mkdir /run/www; hostname >/run/www/index.html; busybox httpd -p ${hostPort} -h /run/www`;
+      for (const machine of fleet.machines) await fleet.lab("exec", machine, "--", "sh", "-ec", serve);
+      await untilCurlExits(0, openPort);
+      return [
+        new Requests(fleet, urlsOf(openPort)),
+        new Requests(fleet, urlsOf(hostPort), undefined, openNamespace()),
+      ];
     }
 
     const logLines = async (): Promise<readonly string[]> =>
@@ -404,6 +451,49 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(said.changed).toBe(false);
       expect(await fleet.text(first, "ps")).toContain(`public since before the upgrade: port ${port};`);
       await applyProject(binaryPath, last);
+      expect(containers()).toEqual(before);
+    });
+
+    const untilPortIsProblem = (isProblem: boolean): Promise<unknown> =>
+      waitFor(
+        `ps ${isProblem ? "reports" : "does not report"} the port ${openPort} as a problem`,
+        async () => {
+          const { out, errors } = await fleet.on("n1", "ps");
+          return (
+            (out + errors).includes(`public since before the upgrade: port ${openPort};`) === isProblem ||
+            notYet(out + errors)
+          );
+        },
+      );
+
+    test("keeps a public port and a replica's path to host processes, also when the unchanged file is applied", async () => {
+      await untilPortIsProblem(true);
+      expect(await applyOpen(binaryPath)).toContain("unchanged");
+      await untilPortIsProblem(true);
+      for (const steady of openRequests) expect((await steady.end()).failures).toEqual([]);
+      await untilCurlExits(0, openPort);
+      await untilCurlExits(0, hostPort, openNamespace());
+      expect(containers()).toEqual(before);
+    });
+
+    test("closes the host processes at the next change of the image, and keeps the port public", async () => {
+      await applyOpen(binaryPath, { image: late });
+      await fleet.untilExactly("n1", "open", 1);
+      before = containers();
+      await untilCurlExits(7, hostPort, openNamespace());
+      await untilCurlExits(0, openPort);
+      await untilPortIsProblem(true);
+    });
+
+    test("stops reporting a port once its file says public or private, which restarts nothing", async () => {
+      for (const [prefix, code] of [
+        ["0.0.0.0", 0],
+        ["private", 7],
+      ] as const) {
+        await applyOpen(binaryPath, { image: late, ports: [`${prefix}:${openPort}:80`] });
+        await untilPortIsProblem(false);
+        await untilCurlExits(code, openPort);
+      }
       expect(containers()).toEqual(before);
     });
 
