@@ -436,6 +436,8 @@ install_tools_for_all() {
   unpack_databases
   unpack_cloud_init
   unpack_file_servers
+  # The tests enable this firewall only inside lab machines.
+  unpack_tree ufw ufw
   has sshd || unpack_sshd
   has prometheus || unpack_program prometheus prometheus
   has prometheus-node-exporter || unpack_program prometheus-node-exporter prometheus-node-exporter
