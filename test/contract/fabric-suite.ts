@@ -58,6 +58,21 @@ export function runFabricSuite(name: string, setup: () => Promise<FabricHarness>
       expect(await fabric.list()).toEqual([]);
     });
 
+    test("access and private ports can be set before and after an attach, and change no endpoint", async () => {
+      const web = { ...spec("web-0", 1, 18080), reach: [] };
+      await fabric.setAccess({
+        machines: ["192.0.2.1", "2001:db8::1"],
+        openPorts: [{ port: 80, protocol: "tcp" }],
+      });
+      await fabric.setPrivatePorts(new Map([[web.ipv6, web.ports]]));
+      expect(await fabric.list()).toEqual([]);
+      const endpoint = await fabric.attach(web);
+      await fabric.setAccess({ machines: [], openPorts: [] });
+      await fabric.setPrivatePorts(new Map([[web.ipv6, []]]));
+      expect(await fabric.attach(web)).toEqual(endpoint);
+      expect(await fabric.portHolder({ port: 18080, protocol: "tcp" })).toBe("shop/web-0");
+    });
+
     test("every call is idempotent", async () => {
       const first = await fabric.attach(spec("web-0", 1, 18080));
       expect(await fabric.attach(spec("web-0", 1, 18080))).toEqual(first);

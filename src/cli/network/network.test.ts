@@ -128,7 +128,7 @@ test("trace rejects unknown targets", async () => {
     ["net trace n1 nobody", "there is no deployment default/nobody, and no node nobody"],
     ["net trace n1 shop/web/7", "shop/web has no running replica 7"],
     ["net trace a/b/c/d n1", '"a/b/c/d" is not a valid replica, deployment or node name'],
-    ["net trace n1 n2 --port 80", "n2 is a node, and only ports of replicas can be traced"],
+    ["net trace n1 n2 --port 80/udp", "n2 is a node, and only its TCP ports can be traced"],
   ] as const) {
     const { code, errors } = await node.muster(words);
     expect([words, code, errors]).toEqual([words, 1, expect.stringContaining(refusal)]);

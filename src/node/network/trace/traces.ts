@@ -41,6 +41,7 @@ import type { Namespaces } from "../../fleet/namespaces.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { areMutuallyOpen } from "../services/open-namespaces.ts";
 import type { NamedAlias, NameDirectory } from "../../names/name-directory.ts";
+import { explainReach } from "./reach-steps.ts";
 import { emptyAliasProblem } from "../../names/alias-records.ts";
 
 export interface TracesPorts {
@@ -135,7 +136,14 @@ export class Traces {
     const found = await this.#follow(sender, receiver);
     return [
       ...start,
-      ...found.map((step) => explainStep(step, caller, receiver.deployment, { open, packet })),
+      ...found.map((step) =>
+        explainReach(
+          explainStep(step, caller, receiver.deployment, { open, packet }),
+          deployment,
+          receiver.deployment,
+          port,
+        ),
+      ),
     ];
   }
 
@@ -148,10 +156,10 @@ export class Traces {
     if (alias !== undefined) return this.#aliasReceivers(alias, port);
     const found = await this.#find(to, namespace);
     if (!found.ok) return found;
-    if (port !== undefined && found.value.deployment === undefined)
+    if (port?.protocol === "udp" && found.value.deployment === undefined)
       return refused({
         code: "invalid-request",
-        message: `${to} is a node, and only ports of replicas can be traced`,
+        message: `${to} is a node, and only its TCP ports can be traced`,
         next: "name a deployment or a replica, or omit the port",
       });
     return ok(found.value.ends.map((end) => ({ ...found.value, end, port })));
@@ -251,8 +259,15 @@ export class Traces {
       steps.push(...found.map((step) => (step.at === "agent" ? { ...step, passes: true } : step)));
     }
     if (steps.some(({ passes }) => !passes)) return steps;
+    // The ports of a node are those of its machine, which has another address than its fabric.
+    const machine = { node: to.node, ipv6: nodeAddress(this.#fleetPrefix, to.node, "machine") };
     // A sleeping replica gets an echo request. A connection would wake the replica, and might time out first.
-    const whole = { part: "whole", ...from, to, ...(isAsleep(receiver) ? {} : portField) } as const;
+    const whole = {
+      part: "whole",
+      ...from,
+      to: port && !receiver.replica ? machine : to,
+      ...(isAsleep(receiver) ? {} : portField),
+    } as const;
     return [...steps, ...(await this.#query(sender, whole))];
   }
 

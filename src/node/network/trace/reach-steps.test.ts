@@ -1,0 +1,40 @@
+import { expect, test } from "bun:test";
+import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { explainReach } from "./reach-steps.ts";
+
+const refused = { nodeName: "n1", at: "way", passes: false, detail: "refused" } as const;
+const port = { number: 9_100, protocol: "tcp" } as const;
+const template: ReplicaTemplate = {
+  initContainers: [],
+  containers: [],
+  labels: {},
+  restart: "always",
+  stopTimeoutMs: 0,
+};
+const side = (name: string, fields: Partial<ReplicaTemplate>) => ({
+  name,
+  spec: { template: { ...template, ...fields } },
+});
+const web = side("web", { reach: [] });
+
+test("a refused connection to a machine names reach, unless the sender may reach machines", () => {
+  expect(explainReach(refused, web, undefined, port)).toMatchObject({
+    at: "rules",
+    advice: expect.stringContaining("add reach: [machines] to web"),
+  });
+  for (const sender of [side("old", {}), side("open", { reach: ["machines"] }), undefined])
+    expect(explainReach(refused, sender, undefined, port)).toBe(refused);
+});
+
+test("a refused connection to a replica with host networking names its ports, unless the port is listed", () => {
+  const fields = { networkMode: "host", reach: [] } as const;
+  expect(explainReach(refused, web, side("hass", fields), port).advice).toBe(
+    "add 9100/tcp to the ports of hass",
+  );
+  for (const receiver of [
+    side("hass", { ...fields, labels: { metrics: "9100" } }),
+    side("old", { networkMode: "host" }),
+    web,
+  ])
+    expect(explainReach(refused, web, receiver, port)).toBe(refused);
+});
