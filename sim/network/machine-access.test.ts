@@ -45,7 +45,7 @@ test("every port follows a change of its clients without a new replica, and afte
   const world = new World({ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();
-    const [holder, other] = [world.node(0), world.node(1)];
+    const [holder, other] = [world.node(1), world.node(2)];
     await declare(world, allPublic);
     expect(openOn(other)).toContainValues(["8080/tcp", `${hostOf(holder)}:9100/tcp`]);
     expect(openOn(other).filter((port) => port.endsWith("9100/tcp"))).not.toContainAnyValues([
@@ -88,7 +88,7 @@ test("with partial views, replicas reach 80 and 443 of other machines, and their
   try {
     await world.boot();
     await declare(world, allPublic);
-    const [holder, other] = [world.node(0), world.node(1)];
+    const [holder, other] = [world.node(1), world.node(2)];
     const at = (node: SimulatedNode): readonly string[] =>
       openOn(holder).flatMap((port) => port.split(`${hostOf(node)}:`).slice(1));
     expect(at(holder)).toEqual(["8080/tcp", "9100/tcp", "20000/tcp"]);

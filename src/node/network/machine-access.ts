@@ -149,7 +149,7 @@ export class MachineAccess {
     const { floatingIps, balanced, direct } = openings;
     // A floating IP may move to a machine on which this machine's ports are a host process's.
     const fixed = interfaces.filter((address) => !floatingIps.includes(address));
-    const own = [replicaGateway.ipv4, ...fixed, ...(members.get(id) ?? [])];
+    const own = [...new Set([replicaGateway.ipv4, ...fixed, ...(members.get(id) ?? [])])];
     const others = [...members].flatMap(([node, addresses]) => (node === id ? [] : addresses));
     const isBalanced = (port: HostPort): boolean => balanced.some((one) => Bun.deepEquals(one, port));
     // With a partial view, a node does not know the ports of other nodes.
