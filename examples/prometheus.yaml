@@ -8,6 +8,7 @@ mounts: [data:/prometheus]
 ports: [127.0.0.1:9090:9090]
 # The agents listen on the machines' addresses, which are closed to other replicas.
 reach: [machines]
+extraHosts: [own-machine:host-gateway]
 probes:
   readiness: { http: 9090/-/ready, period: 2s }
 resources: { memory: 1Gi, memoryReservation: 256Mi }
@@ -24,9 +25,9 @@ files:
           dns_sd_configs:
             - { names: [replicas.collector], type: A, port: 9100, refresh_interval: 5s }
         - job_name: muster
-          # The collectors use host networking, so this name resolves to live machines, where the agents listen.
+          # The agent on Prometheus's own machine lists the targets of the whole fleet.
           http_sd_configs: &fleet
-            - { url: "http://replicas.collector:9440/targets", refresh_interval: 5s }
+            - { url: "http://own-machine:9440/targets", refresh_interval: 5s }
           relabel_configs:
             - { source_labels: [__meta_muster_kind], regex: node, action: keep }
             # Use "instance", because muster_build_info already has a label named "node".

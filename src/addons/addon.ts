@@ -108,8 +108,8 @@ export interface Addon {
   /** The default namespace, used without `--namespace`. */
   readonly namespace: string;
   readonly parameters: readonly Parameter[];
-  /** Set if a parameter names a server, which may run on a machine. The deployment gets `reach: [machines]`. */
-  readonly reachesMachines?: true;
+  /** Returns whether a parameter names a server, which may run on a machine and needs `reach: [machines]`. */
+  readonly namesServer?: (context: InstallContext) => boolean;
   /**
    * Validates the parameters in combination, after each has passed its own check. Returns an error message,
    * or undefined.

@@ -53,7 +53,7 @@ export const gitops: Addon = {
   name: "gitops",
   summary: "keeps a namespace in sync with a git repository",
   namespace: "default",
-  reachesMachines: true,
+  namesServer: () => true,
   parameters: [
     { name: "repository", help: "repository URL, for HTTPS or ssh", required: true, fault: repositoryFault },
     {

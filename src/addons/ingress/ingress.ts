@@ -18,8 +18,8 @@ export const ingress: Addon = {
   name: "entrance",
   summary: "routes HTTP and HTTPS traffic to deployments on every node, with automatic certificates",
   namespace: "muster",
-  // The CA, the DNS hook and the resolver may run on a machine, and so may a host with `network: host`.
-  reachesMachines: true,
+  namesServer: ({ values, secrets }) =>
+    URL.canParse(values["authority"] ?? "") || "resolver" in values || secrets.includes("dns-hook"),
   parameters: [
     ...certificateParameters,
     ...listeningParameters,

@@ -22,7 +22,7 @@ export const nats: Addon = {
   name: "nats",
   summary: "publishes deployment and node events to a NATS server with JetStream",
   namespace: "muster",
-  reachesMachines: true,
+  namesServer: () => true,
   parameters: [
     {
       name: "server",

@@ -52,7 +52,7 @@ export const notify: Addon = {
   name: "notify",
   summary: "reports dead nodes and unhealthy deployments to a chat, ntfy, Gotify or any webhook",
   namespace: "muster",
-  reachesMachines: true,
+  namesServer: () => true,
   parameters: [
     ...services.map((name): Parameter => ({
       name,

@@ -48,7 +48,7 @@ import { ignoreNotFound, ignoreRefusal } from "../../model/problems/problem.ts";
 import { currentRemarks } from "./notes/remarks.ts";
 import { sleepNotes } from "./notes/sleep.ts";
 import { tiedDownNotes } from "./notes/tied-down.ts";
-import { endedReachMessages } from "./notes/ended-reach.ts";
+import { endedReachMessages, unlistedPortNotes } from "./notes/ended-reach.ts";
 
 export interface Survey {
   /** The specs, adapted to the current state of the fleet. */
@@ -119,10 +119,8 @@ export async function survey(
   await refuseTakenSharedNames(client, specs, there);
   const sequence = await sequenceOf(client, specs, services);
   const before = (spec: DeploymentSpec): DeploymentSpec | undefined => views.get(deploymentName(spec))?.spec;
-  await options.onMessages?.([
-    ...currentRemarks(declared, specs, before),
-    ...(await endedReachMessages(client, specs, [...views.values()], images)),
-  ]);
+  const ended = await endedReachMessages(client, specs, [...views.values()], images);
+  await options.onMessages?.([...currentRemarks(declared, specs, before), ...ended]);
   await refuseUnfinishedData(client, specs, before);
   await refuseOutdatedDependencies(client, specs, async (spec) => {
     const view = views.get(deploymentName(spec));
@@ -150,6 +148,7 @@ export async function survey(
     ...exposures(spec),
     ...portNotes(spec, network),
     ...csiNotes(spec, before(spec), csiDrivers),
+    ...unlistedPortNotes(spec),
     ...scrapeNotes(spec),
     ...sleepNotes(spec, before(spec)),
     ...networkVolumeNotes(spec, before(spec)),

@@ -111,7 +111,7 @@ export function buildAddonDeclaration(
   };
   const document = {
     ...program.manifest(declaring, container),
-    ...(program.reachesMachines && supportsReach && { reach: ["machines"] }),
+    ...(program.namesServer?.(declaring) && supportsReach && { reach: ["machines"] }),
     ...self,
     labels: { [programLabel]: program.name, ...(hosts && { [hostsLabel]: hosts }) },
   };

@@ -77,6 +77,22 @@ describe("a new deployment", () => {
     expect(await reachOf("early")).toEqual([]);
   });
 
+  test("with host networking gets a note if it does not list the port of a host name", async () => {
+    const plan = (more: string) =>
+      succeeds(
+        "plan -f -",
+        manifest("home", `network: host, hosts: [{host: a.example.org, port: 81}], ${more}`),
+      );
+    expect(await plan("")).toContain("add 81 to ports");
+    expect(await plan("ports: [81]")).not.toContain("only listed ports");
+  });
+
+  test("of the ingress reaches machines only if a parameter names a server", async () => {
+    expect(await succeeds("add ingress --manifest")).not.toContain("reach");
+    for (const one of ["authority=https://ca.example.org/acme", "dns-hook=http://dns.example.org"])
+      expect(await succeeds(`add ingress ${one} --manifest`)).toContain("reach");
+  });
+
   test("takes the field from a flag, a Compose key and a pod annotation", async () => {
     await succeeds("run --name flag --reach metadata --reach machines web");
     expect(await reachOf("flag")).toEqual(all);

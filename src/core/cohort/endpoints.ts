@@ -53,7 +53,6 @@ export function endpointsOf(actual: CohortState): DeploymentEndpoints {
     ...forPrograms(state),
     ...forAliasMaps(state),
     ...(machineAccessOf(spec.template).length > 0 && { hasHostAccess: true }),
-    ...(spec.template.networkMode === "host" && { hasHostNetwork: true }),
     ...waitOf(state),
     ...omitUndefined({ failover: spec.failover, floatingIp: spec.template.floatingIp?.address }),
     ...(heldVolumesOf(spec.template).length > 0 && { followsVolume: true }),

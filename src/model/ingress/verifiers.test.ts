@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { Reach } from "../network/reach.ts";
-import { accessOf, mayUseVerifier } from "./verifiers.ts";
+import { mayUseVerifier } from "./verifiers.ts";
 
 const onPort = (port: number): Reach => ({
   allowPorts: [{ from: "shop/*", ports: [{ first: port, last: port, protocol: "tcp" }] }],
@@ -18,15 +18,3 @@ test.each<[string, Reach, boolean]>([
 ])("shop/web may use the verifier %s with %j: %p", (verifier, reach, expected) => {
   expect(mayUseVerifier({ caller: "shop/web", verifier, port: 4180 }, reach)).toBe(expected);
 });
-
-test.each([
-  [true, 4180, "allowed"],
-  [true, 9440, "unlisted"],
-  [false, 9440, "allowed"],
-] as const)(
-  "a verifier with host networking (%p) that lists 4180 has the port %d %s",
-  (hasHostNetwork, port, access) => {
-    const route = { hasHostNetwork, ports: [{ container: 4180, protocol: "tcp" }] } as const;
-    expect(accessOf({ caller: "shop/web", verifier: "shop/sso", port }, route)).toBe(access);
-  },
-);

@@ -2,7 +2,7 @@
 import type { DeploymentName } from "../ids.ts";
 import { includesPort, isCaller, portsAllowedTo, type Reach } from "../network/reach.ts";
 import { isStopped } from "../deployment/replica-count.ts";
-import type { DeploymentSpec, PortSpec } from "../deployment/spec.ts";
+import type { DeploymentSpec } from "../deployment/spec.ts";
 import type { ProgramProblem } from "../problems/reported-problems.ts";
 import { claimsOfSpec, hostItemsOf } from "./claims.ts";
 import { anyHost, isMap, siteValues } from "./site-values.ts";
@@ -101,35 +101,19 @@ export function mayUseVerifier({ caller, verifier, port }: VerifierUse, reach: R
   );
 }
 
-/**
- * `missing` means that the verifier does not exist or does not list the ingress in `programs`. `unlisted` is a port
- * that a verifier with `network: host` does not declare, and that may belong to any process of its machine.
- */
-export type VerifierAccess = "allowed" | "forbidden" | "missing" | "unlisted";
+/** `missing` means that the verifier does not exist or does not list the ingress in `programs`. */
+export type VerifierAccess = "allowed" | "forbidden" | "missing";
 
-/** `route` is undefined if the ingress has no route to the verifier. */
-export function accessOf(
-  use: VerifierUse,
-  route: (Reach & { readonly hasHostNetwork?: boolean; readonly ports: readonly PortSpec[] }) | undefined,
-): VerifierAccess {
-  if (route === undefined) return "missing";
-  if (!mayUseVerifier(use, route)) return "forbidden";
-  const isListed = route.ports.some(
-    ({ container, protocol }) => container === use.port && protocol === "tcp",
-  );
-  return route.hasHostNetwork && !isListed && use.caller !== use.verifier ? "unlisted" : "allowed";
+/** `reach` is undefined if the ingress has no route to the verifier. */
+export function accessOf(use: VerifierUse, reach: Reach | undefined): VerifierAccess {
+  return reach === undefined ? "missing" : mayUseVerifier(use, reach) ? "allowed" : "forbidden";
 }
 
 export function accessFaultOf(
-  { caller, verifier, port }: VerifierUse,
+  { caller, verifier }: VerifierUse,
   access: VerifierAccess,
 ): VerifierFault | undefined {
   if (access === "allowed") return undefined;
-  if (access === "unlisted")
-    return {
-      message: `the verifier ${verifier} has network: host, and does not list the port ${port}`,
-      next: `add "ports: [${port}]" to the manifest of ${verifier}`,
-    };
   return access === "forbidden"
     ? {
         message: `the verifier ${verifier} does not allow ${caller}`,

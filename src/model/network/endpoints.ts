@@ -73,8 +73,6 @@ export interface DeploymentEndpoints extends Reach {
   readonly hasApi?: true;
   /** Whether only operators may change the deployment. */
   readonly hasHostAccess?: true;
-  /** Set with `network: host`, where a replica's address leads to every port of its machine. */
-  readonly hasHostNetwork?: true;
   /**
    * Running replicas that are not in `replicas`, because they are not ready or are about to be stopped. Set
    * only if the deployment has `programs` or `allowPorts`, or has `aliasMaps` and restricts its callers.

@@ -38,8 +38,6 @@ export interface Route extends Pick<Reach, "allow" | "allowPorts" | "private"> {
   readonly hasApi?: true;
   /** Set if only operators may change the deployment. */
   readonly hasHostAccess?: true;
-  /** Set with `network: host`, where a replica's address leads to every port of its machine. */
-  readonly hasHostNetwork?: true;
   /**
    * Set if the replicas may sleep. A connection attempt wakes a replica, and may take this long. Health checks
    * and idle connections would keep the replica awake.

@@ -251,7 +251,6 @@ export class Routes {
       ports,
       ...(hasApi && { hasApi }),
       ...(hasHostAccess && { hasHostAccess }),
-      ...(endpoints.hasHostNetwork && { hasHostNetwork: true as const }),
       ...omitUndefined({
         allow: callers.length === 0 ? undefined : callers,
         allowPorts,

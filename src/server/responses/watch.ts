@@ -45,7 +45,6 @@ function watchLineOf(is: {
     ports: v.array(is.port),
     hasApi: v.exactOptional(yes),
     hasHostAccess: v.exactOptional(yes),
-    hasHostNetwork: v.exactOptional(yes),
     targetPorts: v.exactOptional(v.record(v.string(), v.number())),
     allow: reachEntries.allow,
     allowPorts: reachEntries.allowPorts,

@@ -55,7 +55,6 @@ const pieceSchema = v.object({
     programs: v.exactOptional(programsSchema),
     hasApi: v.exactOptional(v.literal(true)),
     hasHostAccess: v.exactOptional(v.literal(true)),
-    hasHostNetwork: v.exactOptional(v.literal(true)),
     waitMs: v.exactOptional(millisSchema),
     clientsWait: v.exactOptional(v.literal(true)),
     failover: v.exactOptional(v.literal("fast")),

@@ -17,7 +17,6 @@ import { hostMovesOf, type MoveFacts } from "../host-moves.ts";
 import { servingClaims } from "../../../model/ingress/shared-sites.ts";
 import { targetPortsOf } from "../../../model/watch/route.ts";
 import { accessFaultOf, accessOf, verifierUseOf } from "../../../model/ingress/verifiers.ts";
-import { portsOf } from "../../../model/deployment/template.ts";
 
 export interface HostSurvey extends Pick<MoveFacts, "live" | "isOperator"> {
   readonly notesOf: (spec: DeploymentSpec) => readonly Note[];
@@ -80,14 +79,7 @@ async function verifierNotes(
   return (spec) => {
     const faults = usesOf(spec).flatMap((use) => {
       const verifier = final.get(use.verifier);
-      const reach =
-        verifier?.programs?.[ingressProgram] === undefined
-          ? undefined
-          : {
-              ...verifier,
-              ports: portsOf(verifier.template),
-              hasHostNetwork: verifier.template.networkMode === "host",
-            };
+      const reach = verifier?.programs?.[ingressProgram] === undefined ? undefined : verifier;
       const port = (verifier && targetPortsOf(verifier)?.[use.port]) ?? use.port;
       return (
         (readable.has(namespaceOf(use.verifier)) && accessFaultOf(use, accessOf({ ...use, port }, reach))) ||
