@@ -234,7 +234,7 @@ export interface CohortRef {
   readonly private?: true;
   /**
    * The spec's public ports on every address. All others are private, including an old replica's port that the spec
-   * has lost. Undefined for a spec of 0.5.0. A node stores it with the promise, and so has it at boot.
+   * has lost. Undefined if the spec has none. A node stores it with the promise, and so has it at boot.
    */
   readonly exposure?: Exposure;
   /** The earlier lineages whose promises the cohort has inherited. Undefined if there are none. */

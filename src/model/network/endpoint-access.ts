@@ -1,4 +1,4 @@
-/** The limits of a replica's endpoint. A template of 0.5.0 has no `reach`, and its endpoint has none. */
+/** The limits of a replica's endpoint. A template of protocol 6 has no `reach`, and its endpoint has none. */
 import type { Destination, PortSpec, ReplicaTemplate } from "../deployment/spec.ts";
 import { portsOf } from "../deployment/template.ts";
 import { scrapePlaceOf } from "../usage/scrape-target.ts";

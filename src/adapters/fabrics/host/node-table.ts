@@ -151,7 +151,7 @@ export class NodeTable {
     this.#warnAboutFirewall();
     const { accessSets, packetFilter, records } = this.#ports;
     const options = { ...this.#options, loopbackResolver: loopbackResolver(this.#options.resolverPath) };
-    // A table of 0.5.0 has no permitted endpoints yet, and its replicas must not be refused in between.
+    // A table of protocol 6 has no permitted endpoints yet, and its replicas must not be refused in between.
     const mayBeOld =
       packetFilter.hasTable(options.table) && records().every(({ reach }) => reach === undefined);
     for (const admitsReplicas of mayBeOld ? [true, false] : [false]) {
