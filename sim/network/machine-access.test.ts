@@ -76,6 +76,22 @@ test("every port follows a change of its clients without a new replica, and afte
   }
 });
 
+test("a port closes on a node whose agent missed the change", async () => {
+  const world = new World({ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
+  try {
+    await world.boot();
+    const holder = world.node(1);
+    await declare(world, allPublic);
+    world.killAgent(holder);
+    await world.run(3_000);
+    await declare(world, {});
+    await world.startAgent(holder);
+    expect(await world.until(() => privateOn(holder).length === 3, 5_000)).toBe(true);
+  } finally {
+    await world.close();
+  }
+});
+
 test("with partial views, replicas reach 80 and 443 of other machines, and their own machine's public ports", async () => {
   const world = new World({
     seed: 1,

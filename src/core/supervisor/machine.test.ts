@@ -497,6 +497,13 @@ test("the later of two cohort updates from one leader wins, in any order of arri
   expect(hear(at(10, "hdd"))).toEqual(["disk=hdd"]);
 });
 
+test("a cohort update without a log index opens no port", () => {
+  const harness = new Harness().admit(web).up();
+  harness.feed({ kind: "cohort-changed", cohort: { ...cohort, asOf: 5, exposure: {} } });
+  harness.feed({ kind: "cohort-changed", cohort: { ...cohort, exposure: { "8080/tcp": "public" } } });
+  expect(harness.machine.get(web.id)?.cohort.exposure).toEqual({});
+});
+
 test("a cohort update from the leader of an earlier term is ignored", () => {
   const harness = new Harness().admit(web).up();
   for (const term of [3, 2]) harness.feed({ kind: "cohort-changed", cohort: { ...cohort, term } });

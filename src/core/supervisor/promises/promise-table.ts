@@ -268,8 +268,11 @@ export class PromiseTable {
     for (const instance of this.ofGroup(cohort.group)) {
       const { cohort: known } = instance.entry;
       if (cohort.epoch < known.epoch || (cohort.epoch === known.epoch && isOutdated(cohort, known))) continue;
-      const isSame = sameCohort(cohort, known);
-      updateEntry(instance, { cohort });
+      // A reference without `asOf` may be an old copy, which must not open a port again.
+      const next =
+        cohort.asOf === undefined && known.exposure ? { ...cohort, exposure: known.exposure } : cohort;
+      const isSame = sameCohort(next, known);
+      updateEntry(instance, { cohort: next });
       if (isSame) continue;
       instance.isDirty = true;
       instance.needsVisit = true;
