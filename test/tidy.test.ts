@@ -164,7 +164,7 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
   })),
   ...["src/lab/lab.ts", "src/lab/machine-agent.ts"].map((from) => ({
     from,
-    to: "src/node/compose.ts",
+    to: "src/adapters/fabrics/host/wireguard/preflight.ts",
     why: "it tests for WireGuard as the agent does",
   })),
   { from: "src/lab/lossy-disk.ts", to: "src/linux/", why: "it attaches loop devices, and calls ioctl" },

@@ -9,7 +9,7 @@ import { nodeOptions } from "../cli/machine/agent/up-settings.ts";
 import { prepareCgroups, processesByContainer, removeCgroups, thawCgroups } from "./cgroups.ts";
 import { command } from "./command.ts";
 import { createSystemDirectories, installedProgram, mountSystemDirectories } from "./empty-machine.ts";
-import { wireguardProblem } from "../node/compose.ts";
+import { wireguardProblem } from "../adapters/fabrics/host/wireguard/preflight.ts";
 import { LabError } from "./errors.ts";
 import {
   readLabFile,

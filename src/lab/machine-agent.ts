@@ -3,7 +3,7 @@ import { openSync, closeSync, existsSync, readFileSync } from "node:fs";
 import { agentEnvironment } from "../cli/machine/agent/environment.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { noOverlayTaint } from "../model/fleet/labels-and-taints.ts";
-import { hasKernelWireguard, wireguardProblem } from "../node/compose.ts";
+import { hasKernelWireguard, wireguardProblem } from "../adapters/fabrics/host/wireguard/preflight.ts";
 import { LabError } from "./errors.ts";
 import { inMachine } from "./machine.ts";
 import { allPids, argumentsOf, isAlive, killProcess, pidNamespace } from "./processes.ts";

@@ -276,7 +276,6 @@ export async function prepareVms(options: PrepareOptions): Promise<PreparedMachi
   return prepareMachine(options);
 }
 
-export { hasKernelWireguard, wireguardProblem } from "../adapters/fabrics/host/wireguard/preflight.ts";
 export { blockingFirewallChains } from "../adapters/fabrics/host/kernel/packet-filter.ts";
 
 /** Returns the UDP ports that receive overlay traffic from other machines. */
