@@ -44,11 +44,12 @@ import { guestNotes } from "./notes/guests.ts";
 import { refuseRenamedVolumes } from "./renamed-volumes.ts";
 import { refuseSplitVolumes } from "./split-volumes.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
-import { ignoreNotFound, ignoreRefusal } from "../../model/problems/problem.ts";
+import { ProblemError, ignoreNotFound, ignoreRefusal } from "../../model/problems/problem.ts";
 import { currentRemarks } from "./notes/remarks.ts";
 import { sleepNotes } from "./notes/sleep.ts";
 import { tiedDownNotes } from "./notes/tied-down.ts";
-import { endedReachMessages, unlistedPortNotes } from "./notes/ended-reach.ts";
+import { unlistedPortProblem } from "../../model/network/endpoint-access.ts";
+import { endedReachMessages } from "./notes/ended-reach.ts";
 
 export interface Survey {
   /** The specs, adapted to the current state of the fleet. */
@@ -122,6 +123,7 @@ export async function survey(
   const ended = await endedReachMessages(client, specs, [...views.values()], images);
   await options.onMessages?.([...currentRemarks(declared, specs, before), ...ended]);
   await refuseUnfinishedData(client, specs, before);
+  await refuseUnlistedPorts(client, specs, views);
   await refuseOutdatedDependencies(client, specs, async (spec) => {
     const view = views.get(deploymentName(spec));
     const isStarted = view === undefined || isStopped(view.spec) || tagsOf(spec).moved.length > 0;
@@ -148,7 +150,6 @@ export async function survey(
     ...exposures(spec),
     ...portNotes(spec, network),
     ...csiNotes(spec, before(spec), csiDrivers),
-    ...unlistedPortNotes(spec),
     ...scrapeNotes(spec),
     ...sleepNotes(spec, before(spec)),
     ...networkVolumeNotes(spec, before(spec)),
@@ -165,6 +166,20 @@ export async function survey(
   ];
   const refusals = [...missingImages.flat(), ...quota.refusals];
   return { specs, left, views, there, quota, refusals, sequence, hosts, tagsOf, notesOf };
+}
+
+async function refuseUnlistedPorts(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+  views: ReadonlyMap<string, DeploymentView>,
+): Promise<void> {
+  for (const spec of specs) {
+    // The node adds `reach` to a new version.
+    const problem = unlistedPortProblem({ ...spec, template: { ...spec.template, reach: [] } });
+    const view = views.get(deploymentName(spec));
+    if (problem && (view === undefined || (await changesTemplate(client, spec, view))))
+      throw new ProblemError(problem);
+  }
 }
 
 /** Reads the active deployments of `specs`. A job must not count as new after a failed read, or it could run again. */

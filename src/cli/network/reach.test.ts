@@ -77,14 +77,27 @@ describe("a new deployment", () => {
     expect(await reachOf("early")).toEqual([]);
   });
 
-  test("with host networking gets a note if it does not list the port of a host name", async () => {
-    const plan = (more: string) =>
-      succeeds(
-        "plan -f -",
-        manifest("home", `network: host, hosts: [{host: a.example.org, port: 81}], ${more}`),
-      );
-    expect(await plan("")).toContain("add 81 to ports");
-    expect(await plan("ports: [81]")).not.toContain("only listed ports");
+  test.each(["hosts: [{host: a.example.org, port: 81}]", "aliases: [{name: house, ports: ['80:81']}]"])(
+    "with host networking is refused if it does not list the port of %s",
+    async (field) => {
+      const text = (more: string) => manifest("home", `network: host, ${field}, ${more}`);
+      for (const command of ["plan -f -", "apply -f -"])
+        expect(await root.muster(command, text(""))).toMatchObject({
+          code: 1,
+          errors: expect.stringContaining("add 81/tcp to the container's ports"),
+        });
+      await succeeds("plan -f -", text("ports: [81]"));
+    },
+  );
+
+  test("with host networking is refused by the API if an alias leads to an unlisted port", async () => {
+    await apply(manifest("lodge", "network: host"));
+    const { spec } = await root.client.inspect({ namespace: "default", name: "lodge" });
+    const aliasMaps = [{ name: "house", ports: [{ port: 80, target: 81, protocol: "tcp" as const }] }];
+    await expect(root.client.dryRun({ ...spec, aliasMaps })).rejects.toThrow("unlisted port 81/tcp");
+    await expect(root.client.declare({ ...spec, aliasMaps }, { createOnly: false })).rejects.toThrow(
+      "unlisted port 81/tcp",
+    );
   });
 
   test("of the ingress reaches machines only if a parameter names a server", async () => {

@@ -9,9 +9,6 @@ import { shortList } from "../../../model/short-list.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { templateHashOf } from "../../../wire/encoding/digest.ts";
 import type { Resolved } from "../../declared.ts";
-import { claimsOfSpec } from "../../../model/ingress/claims.ts";
-import { endpointAccessOf } from "../../../model/network/endpoint-access.ts";
-import type { Note } from "../../note.ts";
 
 export const endedReachStart = "machines and cloud metadata are closed to the new version of";
 
@@ -39,14 +36,4 @@ export async function endedReachMessages(
   const names = ended.map(({ name }) => name);
   const message = `${endedReachStart} ${shortList(names, 3)}; to keep them open, an operator adds ${[...new Set(lines)].join(" or ")}`;
   return [{ severity: "note", message, about: ended.map(deploymentName)[0] ?? "" }];
-}
-
-/** The ingress reaches a replica with host networking only at the ports that it lists. */
-export function unlistedPortNotes(spec: DeploymentSpec): readonly Note[] {
-  const { hostPorts } = endpointAccessOf({ ...spec.template, reach: [] });
-  const unlisted = claimsOfSpec(spec).flatMap(({ site }) =>
-    "port" in site && hostPorts?.every(({ container }) => container !== site.port) ? site.port : [],
-  );
-  const reason = `with host networking, the ingress reaches only listed ports: add ${[...new Set(unlisted)].join(", ")} to ports`;
-  return unlisted.length === 0 ? [] : [{ kind: "host-port", reason }];
 }

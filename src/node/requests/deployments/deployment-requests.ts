@@ -72,6 +72,7 @@ import {
 } from "../../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { prepareSpec } from "./prepare-spec.ts";
+import { unlistedPortProblem } from "../../../model/network/endpoint-access.ts";
 import { withStoredReach } from "./stored-reach.ts";
 import { withSource } from "./one-offs.ts";
 import type { Keyring } from "../../identity/keyring.ts";
@@ -305,6 +306,9 @@ export class DeploymentRequests implements DeploymentsApi {
     if (!exposed.ok) return exposed;
     const problem =
       this.#acceptanceProblem(spec) ??
+      unlistedPortProblem(
+        withStoredReach(this.#ports.discovery, sealed.value, found.ok ? found.value : undefined),
+      ) ??
       (found.ok || found.error.code === "not-found"
         ? splitProblem(spec, found.ok ? found.value : undefined)
         : undefined) ??

@@ -16,6 +16,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { WithDeadline } from "../../cohorts/routing/write-deadline.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { withStoredReach } from "./stored-reach.ts";
+import { unlistedPortProblem } from "../../../model/network/endpoint-access.ts";
 import { withAdmittedExposure } from "./spec-acceptance.ts";
 import { protocolOfSpec } from "../../../model/fleet/protocol.ts";
 import { unconfirmedMachine } from "../../../core/routing/census.ts";
@@ -54,7 +55,7 @@ export async function prepareSpec(
   for (let tries = 0; tries < 20 && isEarly(); tries += 1) await pause(ports.clock, 250);
   if (current !== "unread") {
     // `host-gateway` requires an operator only in a template with `reach`.
-    const lateDenial = declarationProblem(options, spec, held?.spec);
+    const lateDenial = declarationProblem(options, spec, held?.spec) ?? unlistedPortProblem(spec);
     if (lateDenial !== undefined) return refused(lateDenial);
     const deployment = deploymentIdOf(spec.namespace, spec.name);
     const problem = await shareData(ports, {
