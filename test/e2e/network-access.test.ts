@@ -145,16 +145,10 @@ describe.if(canRun("the table of network access", programs))("network access", (
     ];
   }
 
-  /** These cells have their own test, because the replica's machine must learn a number that another node chose. */
-  const isRemoteAuto = ({ client, machine }: Source, { listener, expected }: Cell): boolean =>
-    client === "replica" && machine !== "n1" && listener.form.includes("auto") && expected === "open";
-
   /** Waits until every cell is as expected, because rules reach the machines some time after their cause. */
-  async function untilTableHolds(onlyRemoteAuto = false): Promise<void> {
-    const cells = (source: Source) =>
-      cellsFrom(source).filter((cell) => isRemoteAuto(source, cell) === onlyRemoteAuto);
+  async function untilTableHolds(): Promise<void> {
     await waitFor("the results equal the table", async () => {
-      const wrong = (await Promise.all(sources.map((one) => differences(one, cells(one))))).flat();
+      const wrong = (await Promise.all(sources.map((one) => differences(one, cellsFrom(one))))).flat();
       return wrong.length === 0 || notYet(`\n${wrong.join("\n")}`);
     });
   }
@@ -231,8 +225,6 @@ describe.if(canRun("the table of network access", programs))("network access", (
     expect(sources).toHaveLength(15);
     await untilTableHolds();
   });
-
-  test("a replica reaches a public auto port of another machine", () => untilTableHolds(true));
 
   test("a replica still resolves names, and reaches a private port's replica by name", async () => {
     for (const replica of [0, 1, 2])

@@ -23,13 +23,16 @@ type Result = string;
 /** Only a failing test waits this long. */
 const replyWaitMs = 10_000;
 const silenceMs = 300;
+/** A loaded machine may lose a datagram, so UDP probes are repeated as TCP's SYN is. */
+const resendMs = 500;
 
 function resultOf(error: NodeJS.ErrnoException): Result {
   return error.code === "ECONNREFUSED" ? "refused" : (error.code ?? error.message);
 }
 
 function send({ protocol, from, address, port, isMute }: Probe): Promise<Result> {
-  return new Promise((resolve) => {
+  let resend: Timer | undefined;
+  return new Promise<Result>((resolve) => {
     if (protocol === "tcp") {
       const socket = connect({ host: address, port, ...(from === undefined ? {} : { localAddress: from }) });
       socket.on("connect", () => isMute === true && resolve("connected"));
@@ -41,8 +44,12 @@ function send({ protocol, from, address, port, isMute }: Probe): Promise<Result>
     const socket = createSocket(address.includes(":") ? "udp6" : "udp4");
     socket.on("message", (reply) => resolve(reply.toString()));
     socket.on("error", (error) => resolve(resultOf(error)));
-    socket.bind(0, from, () => socket.connect(port, address, () => socket.send("?")));
-  });
+    const query = (): void => {
+      socket.send("?");
+      resend = setTimeout(query, resendMs);
+    };
+    socket.bind(0, from, () => socket.connect(port, address, query));
+  }).finally(() => clearTimeout(resend));
 }
 
 const probes: readonly Probe[] = await Bun.stdin.json();

@@ -13,7 +13,7 @@ import {
 
 export interface Source {
   readonly name: string;
-  readonly client: Exclude<Client, "itself" | "reachingOwn">;
+  readonly client: Exclude<Client, "itself" | "replicaOwn" | "reachingOwn">;
   /** The path of the network namespace. */
   readonly namespace: string;
   /** The machine on which the source runs. */
@@ -33,7 +33,11 @@ export interface Cell {
   readonly expected: Outcome;
 }
 
-const onOwnMachine: Partial<Record<Client, Client>> = { machine: "itself", reaching: "reachingOwn" };
+const onOwnMachine: Partial<Record<Client, Client>> = {
+  machine: "itself",
+  replica: "replicaOwn",
+  reaching: "reachingOwn",
+};
 const isIpv6 = (address: string): boolean => address.includes(":");
 
 function accessAt({ only, here, elsewhere }: Listener, { machine, address }: Target): Access {

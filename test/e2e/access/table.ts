@@ -3,26 +3,37 @@
 /** `closed` is a refusal or silence, for a port on which nothing listens for this client. A firewall drops such packets. */
 export type Outcome = "open" | "refused" | "closed";
 
-const columns = ["public", "private", "machine", "itself", "replica", "reaching", "reachingOwn"] as const;
+const columns = [
+  "public",
+  "private",
+  "machine",
+  "itself",
+  "replica",
+  "replicaOwn",
+  "reaching",
+  "reachingOwn",
+] as const;
 
 /**
  * - `public`, `private`: a client outside the fleet, by its source address
  * - `machine`: a host process on another machine of the fleet, whichever address it has
  * - `itself`: a host process on the machine that has the destination address
- * - `replica`: a replica without `reach`, on any machine
+ * - `replica`, `replicaOwn`: a replica without `reach`, on another machine or on the destination
  * - `reaching`, `reachingOwn`: a replica with `reach: [machines]`, on another machine or on the destination
  */
 export type Client = (typeof columns)[number];
 
 // prettier-ignore
 const table = {
-  //          public     private    machine    itself     replica    reaching   reachingOwn
-  public:   ["open",    "open",    "open",    "open",    "open",    "open",    "open"],
-  private:  ["refused", "open",    "open",    "open",    "refused", "open",    "open"],
-  loopback: ["closed",  "closed",  "closed",  "open",    "refused", "closed",  "closed"],
-  process:  ["open",    "open",    "open",    "open",    "refused", "open",    "open"],
-  agent:    ["open",    "open",    "open",    "open",    "refused", "open",    "refused"],
-  nothing:  ["closed",  "closed",  "closed",  "closed",  "closed",  "closed",  "closed"],
+  //          public     private    machine    itself     replica    replicaOwn reaching   reachingOwn
+  public:   ["open",    "open",    "open",    "open",    "open",    "open",    "open",    "open"],
+  // Only the node that chose the number of a public `auto` port knows it.
+  auto:     ["open",    "open",    "open",    "open",    "refused", "open",    "open",    "open"],
+  private:  ["refused", "open",    "open",    "open",    "refused", "refused", "open",    "open"],
+  loopback: ["closed",  "closed",  "closed",  "open",    "refused", "refused", "closed",  "closed"],
+  process:  ["open",    "open",    "open",    "open",    "refused", "refused", "open",    "open"],
+  agent:    ["open",    "open",    "open",    "open",    "refused", "refused", "open",    "refused"],
+  nothing:  ["closed",  "closed",  "closed",  "closed",  "closed",  "closed",  "closed",  "closed"],
 } as const satisfies Record<string, readonly Outcome[]>;
 
 export type Access = keyof typeof table;
@@ -84,7 +95,7 @@ export function listenersOf(auto: (port: number, protocol: Protocol) => number):
     { ...row("bound", "the floating IP", 5012, "public"), only: addresses.floating },
     ...protocols.flatMap((protocol) => [
       { ...row("local", "auto:8", auto(8, protocol), "private", "nothing"), protocol },
-      { ...row("local", "0.0.0.0:auto:9", auto(9, protocol), "public", "nothing"), protocol },
+      { ...row("local", "0.0.0.0:auto:9", auto(9, protocol), "auto", "nothing"), protocol },
     ]),
     row("local", "direct", 5020, "private", "nothing"),
     row("local", "direct and public", 5021, "public", "nothing"),
