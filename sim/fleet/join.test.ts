@@ -25,7 +25,13 @@ async function startNode(network: MemoryNetwork, letter: string): Promise<Member
   const addresses = [`${letter}:7`];
   const transport = new MemoryTransport(network, { id, addresses });
   const fleet = new Membership(
-    { transport, clock, logger, store: new MemoryStore({ disk: new MemoryDisk() }) },
+    {
+      transport,
+      clock,
+      logger,
+      store: new MemoryStore({ disk: new MemoryDisk() }),
+      machineAddresses: () => [],
+    },
     {
       id,
       name: letter,

@@ -1,9 +1,12 @@
 /** The machines, public ports and private ports that each node sends to its fabric. */
-import { expect, test } from "bun:test";
+import { afterEach, describe, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { anyPort, type DeploymentSpec, type PortSpec } from "../../src/model/deployment/spec.ts";
+import { oldestProtocol, protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { formatHostPort } from "../../src/model/network/host-port.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
+import { datagramBytesMax } from "../../src/ports/transport.ts";
+import { encodeMembership } from "../../src/wire/membership/datagram.ts";
 import { templateOf } from "../workloads/profile.ts";
 import type { SimulatedNode } from "../world/simulated-node.ts";
 import { lanLink, World } from "../world/world.ts";
@@ -112,4 +115,82 @@ test("with partial views, replicas reach 80 and 443 of other machines, and their
   } finally {
     await world.close();
   }
+});
+
+describe.each([
+  ["full", {}],
+  ["partial", { viewSize: 8 }],
+])("unadvertised addresses with %s views", (_name, view) => {
+  let world: World;
+  const publicOf = ({ index }: SimulatedNode): string => `203.0.113.${index}`;
+  const knows = ({ network }: SimulatedNode, address: string): boolean =>
+    network.access?.machines.includes(address) === true;
+  const areAllKnown = (): boolean =>
+    world.nodes.every((node) => world.nodes.every((other) => other === node || knows(node, publicOf(other))));
+  const recordOf = ({ id }: SimulatedNode) =>
+    defined(world.node(1).agent?.discovery.known(id), "n1 knows the member");
+
+  async function boot(prepare = (): void => {}): Promise<void> {
+    world = new World({ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults, ...view });
+    for (const node of world.nodes) node.stableAddresses = [hostOf(node), publicOf(node)];
+    prepare();
+    await world.boot();
+  }
+  afterEach(async () => {
+    await world.close();
+    expect(world.failures).toEqual([]);
+  });
+
+  test("are known without idle updates, through a restart of their agent, and after a reboot without peers", async () => {
+    await boot();
+    expect(await world.until(areAllKnown, 30_000)).toBe(true);
+    expect(recordOf(world.node(2)).meta.otherAddresses).toEqual([publicOf(world.node(2))]);
+    await world.run(30_000);
+    const settled = world.nodes.map(recordOf);
+    await world.run(60_000);
+    expect(world.nodes.map(recordOf)).toEqual(settled);
+
+    world.killAgent(world.node(2));
+    await world.startAgent(world.node(2));
+    expect(await world.until(() => !knows(world.node(1), publicOf(world.node(2))), 12_000, 1)).toBe(false);
+
+    for (const node of world.nodes) world.powerOff(node);
+    await world.startAgent(world.node(1));
+    expect(await world.until(() => world.node(1).network.access !== undefined, 30_000, 1)).toBe(true);
+    expect(knows(world.node(1), publicOf(world.node(3)))).toBe(true);
+  });
+
+  test("are held back while a machine has an older protocol", async () => {
+    const old = [oldestProtocol, oldestProtocol] as const;
+    await boot(() => void (world.node(3).protocolVersions = old));
+    const isGossiped = (): boolean => recordOf(world.node(2)).meta.otherAddresses !== undefined;
+    expect(await world.until(isGossiped, 30_000)).toBe(false);
+    for (const versions of [protocolVersions, old]) {
+      world.killAgent(world.node(3));
+      world.node(3).protocolVersions = versions;
+      await world.startAgent(world.node(3));
+      expect(await world.until(() => isGossiped() === (versions !== old), 180_000)).toBe(true);
+    }
+  });
+
+  test("include all addresses of an outbound-only machine, up to a limit that fits a datagram", async () => {
+    await boot(() => void (world.node(3).outboundOnly = true));
+    const node = world.node(3);
+    const long = Array.from({ length: 20 }, (_, at) => `2001:db8a:1111:2222:3333:4444:5555:${1_000 + at}`);
+    node.stableAddresses = [hostOf(node), ...long];
+    expect(await world.until(() => knows(world.node(1), long[0] ?? ""), 30_000)).toBe(true);
+    const record = recordOf(node);
+    expect(record.meta.otherAddresses).toEqual([hostOf(node), ...long.slice(0, 7)]);
+    const from = { id: node.id, address: node.address };
+    const datagram = encodeMembership({ kind: "gossip", from, updates: [{ kind: "alive", record }] });
+    expect(datagram.length).toBeLessThanOrEqual(datagramBytesMax);
+  });
+
+  test("open no port of a machine that has the same address", async () => {
+    await boot(() => void (world.node(1).stableAddresses = [publicOf(world.node(1)), hostOf(world.node(2))]));
+    await declare(world, allPublic);
+    expect(await world.until(areAllKnown, 30_000)).toBe(true);
+    const own = openOn(world.node(2)).filter((port) => port.startsWith(`${hostOf(world.node(2))}:`));
+    expect(own).toEqual([]);
+  });
 });

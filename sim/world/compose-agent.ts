@@ -161,6 +161,7 @@ export function composeAgent(world: SharedWorld, node: SimulatedNode, logger: Lo
             prefixLength: 32 - Math.log2(size),
           })),
         addresses: () => [node.address.replace(/:\d+$/, "")],
+        stableAddresses: () => node.stableAddresses ?? [],
         lookUp: async () => undefined,
         isLinked: () => true,
         probeGateways: () => undefined,

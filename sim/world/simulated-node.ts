@@ -84,6 +84,8 @@ export interface SimulatedNode {
   protocolVersions: readonly [min: number, max: number];
   /** The networks that the machine has a route to. */
   networks: readonly Ipv4Range[];
+  /** The addresses of the machine's interfaces. By default, the agent finds none besides `address`. */
+  stableAddresses?: readonly string[];
   /** The range from which the next agent allocates its address block. */
   replicaRange?: Ipv4Range;
   isEncryptionOff?: boolean;

@@ -105,6 +105,7 @@ export class Agent implements NodeApi {
     const modules = this.#modules;
     modules.membership.listen((event) => this.#fleetEvent(event));
     this.#ports.keyring.listen(() => this.#keysChanged());
+    await modules.membership.own.load();
     await modules.directory.start();
     await this.namespaces.start();
     await this.access.start();

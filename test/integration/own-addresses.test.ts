@@ -8,6 +8,7 @@ import {
 } from "../../src/adapters/transports/tls/own-addresses.ts";
 import { interfacePrefix, machineLink } from "../../src/adapters/fabrics/host/kernel-names.ts";
 import { FloatingAddress } from "../../src/linux/network/floating-address.ts";
+import { stableAddresses } from "../../src/linux/network/own-interfaces.ts";
 import { floatingLifetimeSecondsMax } from "../../src/model/network/floating-ip.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
@@ -44,6 +45,7 @@ describe.if(canRun("an agent's own addresses", networkPrograms))("an agent's own
         floating.renew(floatingLifetimeSecondsMax);
         expect(JSON.stringify(networkInterfaces())).toContain(address);
         expect(advertised()).toEqual(before);
+        expect(stableAddresses()).not.toContain(address);
         floating.remove();
         expect(JSON.stringify(networkInterfaces())).not.toContain(address);
       } finally {
@@ -113,6 +115,17 @@ describe.if(canRun("an agent's own addresses", networkPrograms))("an agent's own
       expect.stringMatching(/^\[fd99::[0-9a-f:]{4,}\]:7440$/),
       "172.17.0.1:7440",
     ]);
+  });
+
+  test("are stable unless they are temporary, link-local, or on a link to containers", async () => {
+    await addLink("eth0", "10.99.0.1/24", "10.99.0.2/24", "169.254.7.7/16");
+    await run("sh", "-c", "cd /proc/sys/net/ipv6/conf/eth0; echo 0 >accept_dad; echo 2 >use_tempaddr");
+    await run("ip", "address", "add", "fd99::1/64", "dev", "eth0", "nodad", "mngtmpaddr");
+    await run("ip", "address", "add", "fd99::2/64", "dev", "eth0", "nodad", "preferred_lft", "0");
+    await run("ip", "address", "add", "203.0.113.1/32", "dev", "lo");
+    await addLink(machineLink("01234567"), "10.208.2.2/32");
+    await addBridges([17]);
+    expect(stableAddresses()).toEqual(["203.0.113.1", "10.99.0.1", "fd99::1", "10.99.0.2", "fd99::2"]);
   });
 
   test("are not dialled when a peer on another machine advertises them too", async () => {

@@ -43,6 +43,7 @@ export function updateBytes(update: Update): number {
   const meta = update.kind === "alive" ? update.record.meta : undefined;
   const mayOutgrow =
     (meta?.relays ??
+      meta?.otherAddresses ??
       meta?.disk ??
       meta?.outages ??
       meta?.warnings ??

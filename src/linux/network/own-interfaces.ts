@@ -3,7 +3,7 @@ import { networkInterfaces } from "node:os";
 import type { InterfaceAddress } from "../../model/network/floating-ip.ts";
 import { NetlinkSocket } from "./netlink.ts";
 import { openNetworkCalls, type NetworkCalls } from "./network-syscalls.ts";
-import { isFloatingAddress, listAddresses, isSecondaryAddress } from "./routing.ts";
+import { isFloatingAddress, listAddresses, isSecondaryAddress, isTemporaryAddress } from "./routing.ts";
 import { defaultRouteLinks } from "./route-tables.ts";
 
 export interface OwnAddress extends InterfaceAddress {
@@ -64,6 +64,15 @@ export function byReachability(addresses: readonly OwnAddress[], max: number): r
     .toSorted((a, b) => Number(a.link > b.link) - Number(a.link < b.link));
   const leading = main.length > max ? main.filter(isUplink) : [];
   return [...new Set([...leading, ...main, ...stable, ...ordinary, ...bridges])];
+}
+
+/** Returns the addresses that other machines may reach and that rarely change, in the order of `byReachability`. */
+export function stableAddresses(): readonly string[] {
+  const [uplinks, lasting] = [defaultRouteLinks(), listed((message) => !isTemporaryAddress(message))];
+  const own = ownAddresses("mstr")
+    .filter(({ link }) => uplinks.includes(link) || !containerLinkPattern.test(link))
+    .filter(({ address }) => lasting.has(address) && !/^(127\.|169\.254\.|::1$|fe80:)/.test(address));
+  return byReachability(own, 0).map(({ address }) => address);
 }
 
 /** Returns the addresses of all links, including those without a carrier, such as an unused Docker bridge. */

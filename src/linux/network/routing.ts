@@ -121,6 +121,11 @@ export function isSecondaryAddress(message: Buffer): boolean {
   return (message.readUInt8(headerBytes + 2) & secondaryOrDeprecated) !== 0;
 }
 
+/** Returns whether a netlink message lists a temporary IPv6 address (IFA_F_TEMPORARY), which the kernel rotates. */
+export function isTemporaryAddress(message: Buffer): boolean {
+  return localAddressIn(message)?.length === 16 && (message.readUInt8(headerBytes + 2) & 0x01) !== 0;
+}
+
 /** Deletes an address if it exists. */
 export function deleteAddress(socket: NetlinkSocket, address: Address): void {
   ignoringGone(() =>

@@ -78,6 +78,8 @@ export interface MemberMeta extends Maintenance {
   readonly farBlock?: number;
   /** The host's IPv4 networks, such as `10.212.0.0/16`, which blocks must not overlap. */
   readonly networks?: readonly string[];
+  /** The IP addresses of the machine that the node does not advertise. Since protocol 7. */
+  readonly otherAddresses?: readonly string[];
   /**
    * The WireGuard key with which peers encrypt traffic to this node's replicas. Gossiped with the block.
    * Absent if the node cannot encrypt.

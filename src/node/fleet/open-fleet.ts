@@ -8,7 +8,7 @@ import { openDiscovery } from "./discovery/open-discovery.ts";
 import { DiscardedList } from "./discarded-list.ts";
 import { OffNodes } from "./lost-nodes/off-nodes.ts";
 import { currentReach, type Reach } from "./lost-nodes/reach.ts";
-import { gossipedMeta } from "./membership/fleet-state.ts";
+import { gossipedMeta, membersBehind } from "./membership/fleet-state.ts";
 import { Membership } from "./membership/membership.ts";
 import { Reachability } from "./reachability/reachability.ts";
 import { WitnessList } from "./witnesses/witness-list.ts";
@@ -49,8 +49,14 @@ export function openFleet(given: AgentPorts, options: AgentOptions, seed: () => 
     through: (id) => reachability.detourTo(id),
   });
   const run = seed();
+  const machineAddresses = (): readonly string[] | undefined => {
+    if (!membership.isSettled) return undefined;
+    // A census never lowers the version in use, so only the view shows a neighbour that was downgraded.
+    const behind = [...opened.discovery.behind(7), ...membersBehind(opened.discovery.sample(), 7)];
+    return behind.length > 0 ? [] : ports.machineNetwork.stableAddresses();
+  };
   const membership: Membership = new Membership(
-    { ...ports, relayTransport, locate: async (id) => opened.discovery.locate(id) },
+    { ...ports, relayTransport, machineAddresses, locate: async (id) => opened.discovery.locate(id) },
     {
       ...options,
       meta: gossipedMeta(options, options.capacity),

@@ -134,6 +134,7 @@ export class MachineAccess {
       members.set(id, [
         // An outbound-only node gossips the addresses of its relays.
         ...(meta.relays === undefined ? machineHosts(addresses).flatMap(resolve) : []),
+        ...(meta.otherAddresses ?? []).flatMap(resolve),
         ...(block === undefined ? [] : [machineIpv4(formatBlock(block))]),
         nodeAddress(this.#options.fleetPrefix, id, "machine"),
       ]);
@@ -150,7 +151,9 @@ export class MachineAccess {
     // A floating IP may move to a machine on which this machine's ports are a host process's.
     const fixed = interfaces.filter((address) => !floatingIps.includes(address));
     const own = [...new Set([replicaGateway.ipv4, ...fixed, ...(members.get(id) ?? [])])];
-    const others = [...members].flatMap(([node, addresses]) => (node === id ? [] : addresses));
+    // Machines at different sites may have the same private address, which must not open a port of this machine.
+    const foreign = (node: NodeId) => (members.get(node) ?? []).filter((address) => !own.includes(address));
+    const others = [...members.keys()].flatMap(foreign);
     const isBalanced = (port: HostPort): boolean => balanced.some((one) => Bun.deepEquals(one, port));
     // With a partial view, a node does not know the ports of other nodes.
     const assumed = this.#ports.discovery.isPartial ? webPorts : [];
@@ -158,7 +161,7 @@ export class MachineAccess {
       machines: [...own, ...others, ...floatingIps],
       openPorts: [
         ...balanced,
-        ...direct.flatMap(({ nodes, ...port }) => nodes.flatMap((node) => at(members.get(node) ?? [], port))),
+        ...direct.flatMap(({ nodes, ...port }) => at(nodes.flatMap(foreign), port)),
         ...ownPorts.flatMap((port) => (isBalanced(port) ? [] : at(own, port))),
         ...assumed.flatMap((port) => protocols.flatMap((protocol) => at(others, { port, protocol }))),
       ],

@@ -7,6 +7,8 @@ export interface MachineNetwork {
   readonly networks: () => readonly Ipv4Range[];
   /** Returns the host's IP addresses, excluding loopback and link-local addresses. */
   readonly addresses: () => readonly string[];
+  /** Like `addresses`, without container bridges, floating IPs and temporary addresses. The main ones come first. */
+  readonly stableAddresses: () => readonly string[];
   /** Returns the addresses of the host's Ethernet interfaces, excluding floating IPs. */
   readonly interfaces: () => readonly InterfaceAddress[];
   /** Resolves a host name to an IP address. Returns undefined if it has none. */

@@ -69,6 +69,7 @@ export const memberMetaSchema = v.object({
   networks: v.exactOptional(
     v.pipe(v.array(v.pipe(v.string(), v.maxLength(18))), v.maxLength(gossipedNetworksMax)),
   ),
+  otherAddresses: v.exactOptional(v.pipe(v.array(addressSchema), v.maxLength(addressesMax))),
   wireguard: v.exactOptional(wireguardSchema),
   hasLoadedImages: v.exactOptional(v.literal(true)),
   hasFirewall: v.exactOptional(v.literal(true)),

@@ -82,6 +82,7 @@ export class MemberCache {
       zone,
       metricsListen,
       meta.runtimeBits,
+      meta.otherAddresses,
       // If all agents stop together, only the cache has their announcements.
       isRestarting(member),
       meta.isRestarting,

@@ -42,7 +42,7 @@ import { isDropped, MemberCache } from "./member-cache.ts";
 import { logMembership } from "./membership-log.ts";
 import { Newcomer } from "./newcomer.ts";
 import { Outdated } from "./outdated.ts";
-import { OwnRecord } from "./own-record.ts";
+import { OwnRecord, type OwnRecordPorts } from "./own-record.ts";
 import { Refusal } from "./refusal.ts";
 import { MachineLane } from "../../turn/machine-lane.ts";
 import { Turn } from "../../turn/turn.ts";
@@ -60,7 +60,7 @@ const knownNodesMax = 8_192;
 /** A node that reaches no member within this time after its start assumes that all others are down. */
 const searchMs = 10_000;
 
-export interface MembershipPorts {
+export interface MembershipPorts extends Pick<OwnRecordPorts, "machineAddresses"> {
   readonly transport: Transport;
   /** Like `transport`, but relays around broken links. */
   readonly relayTransport?: Pick<Transport, "post">;

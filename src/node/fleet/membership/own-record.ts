@@ -1,57 +1,67 @@
 /** Keeps the addresses and the metadata in this node's gossip record up to date. */
+import * as v from "valibot";
 import type { MembershipInput } from "../../../core/membership/protocol.ts";
-import type { MemberMeta } from "../../../model/fleet/member.ts";
+import type { MemberMeta, MemberRecord } from "../../../model/fleet/member.ts";
 import { relayedAddress } from "../../../model/fleet/relayed-address.ts";
+import { machineHosts } from "../../../model/fleet/websocket-address.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import type { Clock } from "../../../ports/clock.ts";
-import type { Logger } from "../../../ports/logger.ts";
 import type { Address, PeerAddress, Transport } from "../../../ports/transport.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 import type { Turn } from "../../turn/turn.ts";
 
-/**
- * Interval at which a node checks its own addresses, which change when a DHCP lease expires or a cable is
- * moved.
- */
+/** The interval for polling the addresses, which change when a DHCP lease expires or a cable is moved. */
 const addressesPauseMs = 5_000;
+/** Keeps the record within a datagram. */
+const otherAddressesMax = 8;
+const schema = v.array(v.string());
 
-export interface OwnRecordPorts {
+export interface OwnRecordPorts extends PersistedRecordPorts {
   readonly transport: Pick<Transport, "addresses">;
-  readonly clock: Clock;
-  readonly logger: Logger;
+  /** Returns the machine's IP addresses that may be gossiped, or undefined while the fleet's protocol is unknown. */
+  readonly machineAddresses: () => readonly string[] | undefined;
   readonly turn: Turn;
   readonly feed: (input: MembershipInput) => void;
 }
 
+type Options = Pick<MemberRecord, "id" | "addresses" | "meta"> & { readonly viewSize?: number | undefined };
+
 export class OwnRecord {
   readonly #ports: OwnRecordPorts;
-  readonly #id: NodeId;
-  readonly #isPartial: boolean;
-  /** This node's metadata, without `relays`. */
+  readonly #options: Options;
+  /** This node's metadata, without `relays` and `otherAddresses`. */
   #meta: MemberMeta;
   #relays: readonly NodeId[] | undefined;
+  #advertised: readonly Address[];
+  #machineAddresses: readonly string[] = [];
+  readonly #record: PersistedRecord<readonly string[]>;
   #cancelWatch = (): void => {};
 
-  constructor(
-    ports: OwnRecordPorts,
-    options: { readonly id: NodeId; readonly meta: MemberMeta; readonly viewSize?: number | undefined },
-  ) {
-    this.#isPartial = options.viewSize !== undefined;
+  constructor(ports: OwnRecordPorts, options: Options) {
     this.#ports = ports;
-    this.#id = options.id;
+    this.#options = options;
     this.#meta = options.meta;
+    this.#advertised = options.addresses;
+    this.#record = new PersistedRecord(ports, { key: "own-addresses", schema, subject: "own addresses" });
   }
 
   get isOutboundOnly(): boolean {
     return this.#relays !== undefined;
   }
 
+  /** Call this before the first `updateMeta`, or a restart would open the machine's other addresses to replicas. */
+  async load(): Promise<void> {
+    this.#machineAddresses = (await this.#record.read()) ?? [];
+  }
+
   start(): void {
-    this.#watchAddresses(this.#ports.transport.addresses());
+    this.#advertised = this.#ports.transport.addresses();
+    this.#watchAddresses();
   }
 
   close(): void {
     this.#cancelWatch();
+    this.#record.close();
   }
 
   /** Calls `done` once this node's own gossip record has the new metadata. */
@@ -65,7 +75,7 @@ export class OwnRecord {
   setRelays(relays: readonly PeerAddress[] | undefined, done: () => void): void {
     this.#relays = relays?.map(({ id }) => id);
     const relayed = (relays ?? []).map(({ id, addresses: [at = ""] }) =>
-      relayedAddress(at, this.#id, this.#isPartial ? id : undefined),
+      relayedAddress(at, this.#options.id, this.#options.viewSize === undefined ? undefined : id),
     );
     const addresses = relayed.length > 0 ? relayed : this.#ports.transport.addresses();
     this.#ports.feed({ kind: "update-addresses", addresses, meta: this.#gossipedMeta() });
@@ -73,24 +83,30 @@ export class OwnRecord {
   }
 
   #gossipedMeta(): MemberMeta {
-    return { ...this.#meta, ...omitUndefined({ relays: this.#relays }) };
+    const hosts = this.isOutboundOnly ? [] : machineHosts(this.#advertised);
+    const others = this.#machineAddresses.filter((address) => !hosts.includes(address));
+    const otherAddresses = others.length === 0 ? undefined : others.slice(0, otherAddressesMax);
+    return { ...this.#meta, ...omitUndefined({ relays: this.#relays, otherAddresses }) };
   }
 
-  /**
-   * Polls the local addresses and gossips changes. Other nodes use the old addresses until that gossip
-   * arrives.
-   */
-  #watchAddresses(known: readonly Address[]): void {
-    const { clock, transport, logger } = this.#ports;
+  /** Polls the local addresses and gossips changes. Other nodes keep the old ones until then. */
+  #watchAddresses(): void {
+    const { clock, transport, logger, feed } = this.#ports;
     this.#cancelWatch = clock.at(clock.now() + addressesPauseMs, () => {
-      const now = transport.addresses();
+      const [now, known, before] = [transport.addresses(), this.#advertised, this.#gossipedMeta()];
       const isCutOff = now.every((address) => /^(127\.|\[::1\])/.test(address));
       const hasMoved = !isCutOff && now.join() !== known.join();
       if (hasMoved) {
         logger.info("this node's addresses have changed", { from: known.join(", "), to: now.join(", ") });
-        if (this.#relays === undefined) this.#ports.feed({ kind: "update-addresses", addresses: now });
+        this.#advertised = now;
       }
-      this.#watchAddresses(hasMoved ? now : known);
+      const own = this.#ports.machineAddresses() ?? this.#machineAddresses;
+      if (own.join() !== this.#machineAddresses.join()) this.#record.saveInBackground(() => own);
+      this.#machineAddresses = own;
+      const meta = this.#gossipedMeta();
+      if (hasMoved && !this.isOutboundOnly) feed({ kind: "update-addresses", addresses: now, meta });
+      else if (!Bun.deepEquals(meta, before)) feed({ kind: "update-meta", meta });
+      this.#watchAddresses();
     });
   }
 }

@@ -186,6 +186,7 @@ export function networkFingerprint({ name, addresses, meta }: MemberRecord): str
     wireguard,
     condition,
     relays,
+    meta.otherAddresses,
     meta.protocolVersions,
     encryptionModeOf(meta),
   ]);

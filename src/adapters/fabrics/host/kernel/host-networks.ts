@@ -5,7 +5,7 @@ import { networkInterfaces } from "node:os";
 import { areGatewaysUnresponsive, probeGateways } from "./gateways.ts";
 import { openNetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import { readIpv4Routes, type Ipv4Route } from "../../../../linux/network/route-tables.ts";
-import { ethernetAddresses } from "../../../../linux/network/own-interfaces.ts";
+import { ethernetAddresses, stableAddresses } from "../../../../linux/network/own-interfaces.ts";
 
 /** Returns the machine's IPv4 networks, without /32 routes and routes on Muster's links. */
 function networks(): readonly Ipv4Route[] {
@@ -58,6 +58,7 @@ function hasCarrier(link: string): boolean {
 export const machineNetwork = {
   networks,
   addresses,
+  stableAddresses,
   interfaces: ethernetAddresses,
   lookUp,
   isLinked: (own: readonly string[]): boolean => isLinked(own) && !areGatewaysUnresponsive(),
