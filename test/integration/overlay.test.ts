@@ -130,6 +130,8 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
       overlapping: ["10.208.6.0/23"],
     });
     expect(await responders("tcp 10.208.9.9 81 1", from.networkNamespace)).toEqual(["ECONNREFUSED"]);
+    // Replies to an absent node, and the packets of replicas with host networking, follow the host's routes.
+    expect(await rig.in(machine.namespace, "ip", "route", "get", "10.208.9.9")).toContain("dev mstr-");
     expect(await responders("tcp 10.208.6.200 81 1", machine.namespace)).toEqual(["company"]);
     await rig.in(machine.namespace, "ip", "route", "delete", "10.208.0.0/16");
     await machine.overlayCall("setPeers", peers);
@@ -254,25 +256,33 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     expect(await caller.request("again")).toEqual(response);
   });
 
-  test("a reply to a client whose machine counts as dead arrives when that machine returns", async () => {
-    const [from, to] = [defined(endpoints[1], "a replica"), defined(endpoints[3], "a replica")];
-    const socketsIn = (state: string): Promise<string> =>
-      rig.in(to.networkNamespace, "ss", "-Htni", "state", state);
-    const response = rig.caller(from.networkNamespace).request(`later ${to.ipv6} 80`);
-    await waitFor(
-      "the request arrives",
-      async () => Bun.peek.status(response) !== "pending" || (await socketsIn("close-wait")) !== "",
-    );
-    await defined(rig.machines[1], "a machine").overlayCall("setPeers", []);
-    // On a stalled machine, the reply may have passed already.
-    await waitFor(
-      "the replica retransmits its reply",
-      async () => Bun.peek.status(response) !== "pending" || /retrans:/.test(await socketsIn("last-ack")),
-    );
-    await rig.connect(replicas);
-    expect(await rig.in(to.networkNamespace, "ip", "route", "get", from.ipv6)).toContain("via fe80::1");
-    expect(await response).toEqual({ [`r3 ${from.ipv6}`]: 1 });
-  });
+  test.each(["ipv4", "ipv6"] as const)(
+    "an %s reply to a client whose machine counts as dead arrives when that machine returns",
+    async (family) => {
+      const [from, to] = [defined(endpoints[1], "a replica"), defined(endpoints[3], "a replica")];
+      const socketsIn = (state: string): Promise<string> =>
+        rig.in(to.networkNamespace, "ss", "-Htni", "state", state);
+      const response = rig.caller(from.networkNamespace).request(`later ${to[family]} 80`);
+      await waitFor(
+        "the request arrives",
+        async () => Bun.peek.status(response) !== "pending" || (await socketsIn("close-wait")) !== "",
+      );
+      await defined(rig.machines[1], "a machine").overlayCall("setPeers", [], {
+        absent: [defined(rig.machines[0], "a machine").block],
+        overlapping: [],
+      });
+      // On a stalled machine, the reply may have passed already.
+      await waitFor(
+        "the replica retransmits its reply",
+        async () => Bun.peek.status(response) !== "pending" || /retrans:/.test(await socketsIn("last-ack")),
+      );
+      await rig.connect(replicas);
+      expect(await rig.in(to.networkNamespace, "ip", "route", "get", from[family])).toMatch(
+        /via (fe80::1|169\.254\.1\.1) /,
+      );
+      expect(await response).toEqual({ [`r3 ${from[family]}`]: 1 });
+    },
+  );
 
   test("a replica's TCP keepalive starts after 30 s, and repeats every 10 s", async () => {
     const { networkNamespace } = defined(endpoints[1], "a replica");

@@ -365,9 +365,11 @@ export class HostOverlay implements Overlay {
     const { fabric } = this.#ports;
     await fabric.prepare();
     const parts = (this.#parts ??= this.#open());
-    const peerBlocks = this.#peers
-      .map((peer) => peer.block)
-      .filter((other) => !this.#otherBlocks.overlapping.includes(other));
+    const { absent, overlapping } = this.#otherBlocks;
+    // Without a route, packets for an absent node would leave unencrypted by the host's default route.
+    const peerBlocks = [...this.#peers.map((peer) => peer.block), ...absent].filter(
+      (other) => !overlapping.includes(other),
+    );
     const blocks = (this.#arePeersSet ? peerBlocks : fabric.networks).filter((other) => other !== block);
     const fleetIpv6 = `${fleetPrefix.slice(0, 4)}:${fleetPrefix.slice(4)}::/32`;
     await fabric.settle({
