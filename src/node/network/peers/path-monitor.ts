@@ -38,7 +38,8 @@ export class PathMonitor {
   deadline: Instant = Infinity;
   readonly #ports: PathMonitorPorts;
   #isDirty = true;
-  #silentSince = new Map<NodeId, Instant>();
+  #noPathSince: Instant = Infinity;
+  #blockedSince = new Map<NodeId, Instant>();
 
   constructor(ports: PathMonitorPorts) {
     this.#ports = ports;
@@ -73,12 +74,13 @@ export class PathMonitor {
     const silent = waiting.filter(
       ({ id, status }) => status === "alive" && (probed.has(id) || probed.size === 0),
     );
-    this.#silentSince = new Map(silent.map(({ id }) => [id, this.#silentSince.get(id) ?? now]));
-    const silentFor = (ms: number): readonly MemberRecord[] =>
-      silent.filter(({ id }) => now - (this.#silentSince.get(id) ?? now) >= ms);
     // A node without any path says so early. The others then neither repeat the warning, nor taint themselves.
-    const hasNoPath = working.size === 0 && silentFor(outageMs / 2).length > 0;
-    const blocked = silentFor(outageMs).filter(hasPaths);
+    this.#noPathSince = working.size === 0 && silent.length > 0 ? Math.min(this.#noPathSince, now) : Infinity;
+    const hasNoPath = now - this.#noPathSince >= outageMs / 2;
+    // A restarted agent has lost its warning, so the wait starts again.
+    const others = silent.filter(hasPaths);
+    this.#blockedSince = new Map(others.map(({ id }) => [id, this.#blockedSince.get(id) ?? now]));
+    const blocked = others.filter(({ id }) => now - (this.#blockedSince.get(id) ?? now) >= outageMs);
     const plain = members.filter(({ id }) => isInherited && working.get(id)?.isEncrypted === false);
     // The taint moves replicas, which an upgrade must not do.
     nat.setIsolated(hasNoPath && blocked.length > 0 && !isInherited);
