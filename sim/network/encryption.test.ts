@@ -1,6 +1,7 @@
 /** The paths that may be plain, and the warnings and the taint of a reachable node without a path. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import * as v from "valibot";
+import { membershipDefaults } from "../../src/core/membership/options.ts";
 import { defined } from "../../src/model/assert.ts";
 import { runtimeBitsOf } from "../../src/model/runtimes/advertised.ts";
 import { warningKey } from "../../src/model/usage/warnings.ts";
@@ -118,6 +119,15 @@ test("an upgraded node requires encryption once all its paths have it, but not w
   expect([plainPaths(), reported()]).toEqual([[], []]);
 });
 
+test("a fleet without any encrypted path keeps its plain paths to a node that gossip has dropped", async () => {
+  await upgrade(all);
+  for (const index of [2, 3]) world.powerOff(world.node(index));
+  await world.run(membershipDefaults.forgetAfterMs + 120_000);
+  await restart(1);
+  await restart(2);
+  expect(plainPaths()).toEqual(["n1>n2", "n2>n1"]);
+});
+
 test("an older node that has not gossiped its runtimes does not end an upgraded node's plain paths", async () => {
   await upgrade(all);
   await restart(3, (node) => {
@@ -142,6 +152,21 @@ test("a blocked path is a warning, and only a node that alone has no path is tai
   for (const { routes } of world.nodes) routes.silent.clear();
   await world.run(10_000);
   expect(reported()).toEqual([]);
+});
+
+test("the restart of an agent taints no other node in a fleet without any path", async () => {
+  for (const [one, other] of [
+    [1, 2],
+    [1, 3],
+    [2, 3],
+  ] as const)
+    mark("silent", one, other);
+  await world.run(2 * outageMs);
+  world.killAgent(world.node(2));
+  void world.startAgent(world.node(2));
+  const isTainted = (): boolean => reported().some((text) => text.endsWith("no-overlay"));
+  expect(await world.until(isTainted, 2 * outageMs)).toBe(false);
+  expect(reported()).toEqual(["n1: no-path", "n2: no-path", "n3: no-path"]);
 });
 
 test("the survivor of a fleet gets neither a warning nor a taint", async () => {

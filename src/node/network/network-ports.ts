@@ -22,7 +22,7 @@ export interface NetworkPorts
   readonly overlay: Overlay;
   readonly gossip: OverlayMembershipPorts["gossip"] & HostNetworkMonitorPorts["gossip"];
   readonly membership: NatTraversalPorts["membership"] &
-    Pick<Membership, "isCutOff" | "packetLoss" | "cachedMembersDeadAt">;
+    Pick<Membership, "isCutOff" | "packetLoss" | "cachedMembersDeadAt" | "knownNodes">;
   readonly endpointsDriver: Pick<
     EndpointsDriver,
     "all" | "current" | "listen" | "follow" | "unfollow" | "isConnecting"

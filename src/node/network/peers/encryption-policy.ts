@@ -25,7 +25,7 @@ export function withEncryption(peer: OverlayPeer, { own, other, wasEncrypted }: 
 
 /**
  * Adds the newly encrypted paths to the history, and ends the inheritance once no member needs it. `modes` has
- * the other members, including dead ones. `isComplete` is false with a partial view.
+ * the other members, including dead ones. `isComplete` is false if a member that may need it is missing.
  */
 export function nextHistory(
   history: EncryptionHistory,
