@@ -22,7 +22,8 @@ export interface NetworkPorts
   readonly overlay: Overlay;
   readonly gossip: OverlayMembershipPorts["gossip"] & HostNetworkMonitorPorts["gossip"];
   readonly membership: NatTraversalPorts["membership"] &
-    Pick<Membership, "isCutOff" | "packetLoss" | "cachedMembersDeadAt" | "knownNodes">;
+    OverlayMembershipPorts["membership"] &
+    Pick<Membership, "isCutOff" | "packetLoss" | "cachedMembersDeadAt">;
   readonly endpointsDriver: Pick<
     EndpointsDriver,
     "all" | "current" | "listen" | "follow" | "unfollow" | "isConnecting"

@@ -5,7 +5,7 @@
 import type { NodeId } from "../../../model/ids.ts";
 import type { EncryptionMode } from "../../../model/network/encryption.ts";
 import type { Overlay, OverlayPath, OverlayPeer } from "../../../ports/overlay.ts";
-import type { Membership } from "../../fleet/membership/membership.ts";
+import { DroppedMembers, type DroppedMembersSource } from "../../fleet/membership/dropped-members.ts";
 import type { MetaGossip } from "../../fleet/membership/meta-gossip.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
 import type { ClaimContext } from "../blocks/block-claim.ts";
@@ -15,7 +15,7 @@ import { OwnBlock, type OwnBlockPorts } from "../blocks/own-block.ts";
 
 export interface OverlayMembershipPorts extends OwnBlockPorts {
   readonly overlay: Pick<Overlay, "join" | "wireguardKey">;
-  readonly membership: Pick<Membership, "knownNodes">;
+  readonly membership: DroppedMembersSource;
   /** Sends the access rules to the overlay. */
   readonly syncRules: () => Promise<void>;
   readonly promiseTable: Pick<PromiseTableDriver, "endpointsChanged">;
@@ -36,6 +36,7 @@ export class OverlayMembership {
   readonly #ports: OverlayMembershipPorts;
   readonly #options: OverlayMembershipOptions;
   readonly #own: OwnBlock;
+  readonly #dropped: DroppedMembers;
   #joined: number | undefined;
   #cancelReport = (): void => {};
 
@@ -43,6 +44,7 @@ export class OverlayMembership {
     this.#ports = ports;
     this.#options = options;
     this.#own = new OwnBlock(ports, options.id);
+    this.#dropped = new DroppedMembers(ports.membership);
   }
 
   /**
@@ -69,15 +71,10 @@ export class OverlayMembership {
 
   /** Updates the encryption history, and returns true if it has changed. */
   recordPaths(paths: readonly OverlayPath[], modes: ReadonlyMap<NodeId, EncryptionMode>): boolean {
-    const { discovery, membership } = this.#ports;
     // Without any encrypted path, a member that gossip has dropped could return only to a plain one.
-    const awaitsDropped =
-      this.encryption === "inherited" &&
-      !paths.some(({ isEncrypted }) => isEncrypted) &&
-      membership
-        .knownNodes()
-        .some(({ id, status }) => id !== this.#options.id && status !== "left" && !modes.has(id));
-    const history = nextHistory(this.#own.history, paths, modes, !discovery.isPartial && !awaitsDropped);
+    const isPlain = this.encryption === "inherited" && !paths.some(({ isEncrypted }) => isEncrypted);
+    const isComplete = !this.#ports.discovery.isPartial && !(isPlain && this.#dropped.records().length > 0);
+    const history = nextHistory(this.#own.history, paths, modes, isComplete);
     if (Bun.deepEquals(history, this.#own.history)) return false;
     this.#own.setHistory(history);
     this.#ports.gossip.setEncryption(this.encryption);
