@@ -6,6 +6,7 @@ import { expect, test } from "bun:test";
 import { versionWorks } from "../../src/client/waiting/working.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { ReplicaTemplate } from "../../src/model/deployment/spec.ts";
+import { exposuresOf } from "../../src/model/network/exposure.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { failingTemplate, templateOf } from "../workloads/profile.ts";
 import { lanLink, World } from "../world/world.ts";
@@ -26,11 +27,16 @@ async function declare(world: World, template: ReplicaTemplate, requestId: strin
  * Declares a second version, loses all voters `afterMs` later, and returns the deployment a minute after
  * that. A third version is declared at the recovery, before its replica can start.
  */
-async function afterTheLoss(second: ReplicaTemplate, afterMs: number, third?: ReplicaTemplate) {
+async function afterTheLoss(
+  second: ReplicaTemplate,
+  afterMs: number,
+  third?: ReplicaTemplate,
+  first = templateOf("web", 1),
+) {
   const world = new World({ seed: 3, nodes: 5, link: lanLink, ...options });
   try {
     await world.boot();
-    await declare(world, templateOf("web", 1), "first");
+    await declare(world, first, "first");
     await world.run(15_000);
     await declare(world, second, "second");
     await world.run(afterMs);
@@ -58,6 +64,14 @@ test("a failing version that had not run yet is still rolled back", async () => 
   const { spec, rollout } = await afterTheLoss(failingTemplate(), 500);
   expect(spec.template).toEqual({ ...templateOf("web", 1), reach: [] });
   expect(rollout?.failure?.version).toBe(2);
+});
+
+test("a private port that only the restored version has is private again", async () => {
+  const web = templateOf("web", 1);
+  const ports = [{ container: 80, published: 5_432, protocol: "tcp" }] as const;
+  const first = { ...web, containers: web.containers.map((one) => ({ ...one, ports })) };
+  const { spec } = await afterTheLoss(failingTemplate(), 500, undefined, first);
+  expect(exposuresOf(spec).get("5432/tcp")).toBe("private");
 });
 
 test("a version that was already stable is not subject to rollback again", async () => {

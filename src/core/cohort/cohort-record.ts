@@ -69,6 +69,7 @@ export function fallbackOf({
     declaredMs: ran.declaredMs,
     templateHash: ran.templateHash,
     template: ran.template,
+    ...omitUndefined({ exposure: ran.exposure }),
     ...pinsField(pins.get(ran.templateHash)),
     successor: { version: rollout.version, declaredMs: rollout.declaredMs },
   };

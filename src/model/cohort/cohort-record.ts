@@ -2,6 +2,7 @@
  * The cohort record: a small record on the directory nodes through which any node finds a
  * cohort.
  */
+import type { Exposure } from "../network/reach.ts";
 import type { JobState } from "../jobs/job-state.ts";
 import { epochOf, type DeploymentId, type GroupId, type NodeId } from "../ids.ts";
 import type { Pin } from "../images/pin.ts";
@@ -113,6 +114,7 @@ export interface Fallback {
   readonly declaredMs: number;
   readonly templateHash: string;
   readonly template: ReplicaTemplate;
+  readonly exposure?: Exposure;
   readonly pins?: readonly Pin[];
   readonly successor: { readonly version: number; readonly declaredMs: number };
 }

@@ -366,6 +366,7 @@ export const cohortRecordSchema = v.object({
           declaredMs: millisSchema,
           templateHash: v.pipe(v.string(), v.maxLength(128)),
           template: templateSchema,
+          exposure: reachEntries.exposure,
           pins: v.exactOptional(pinsSchema),
           successor: v.object({ version: countSchema, declaredMs: millisSchema }),
         }),
