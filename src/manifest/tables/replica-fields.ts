@@ -21,6 +21,7 @@ import {
   parseSysctlLine,
   sysctlNames,
 } from "../values/replica.ts";
+import { uniqueSorted } from "../canonical.ts";
 import { resolverFlags, resolversForm } from "../schemas/resolver-schema.ts";
 import { choice, expected, listOf, parsedText } from "../schemas/text-schemas.ts";
 import type { Table } from "./field.ts";
@@ -275,7 +276,8 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     otherNames: ["extra_hosts", "hostAliases"],
   },
   reach: {
-    form: textSet(listOf("a list such as [machines]", choice(destinations))),
+    // The empty list of a template in a backup must stay, because a template without it reaches everything.
+    form: { ...textSet(listOf("a list such as [machines]", choice(destinations))), canonical: uniqueSorted },
     type: "list of machines or metadata",
     meaning:
       "Lets the replica connect to every port of the fleet's machines, or to a cloud's metadata service. Requires an operator.",

@@ -49,6 +49,7 @@ import {
   verifyOff,
 } from "../../model/storage/verification.ts";
 import { priorities } from "../../model/scheduling/place.ts";
+import { withoutEmptyReach } from "../../model/network/destinations.ts";
 import { holderConflict } from "../../model/storage/volume-holder.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { runtimeKinds } from "../../model/runtimes/runtime-table.ts";
@@ -202,8 +203,8 @@ export const storedSpecSchema = v.pipe(
   }),
 );
 
-/** A spec that is being applied. Unlike a spec in a backup, it must suit its runtime. */
-export const specSchema = v.pipe(storedSpecSchema, runtimeCheck());
+/** A spec that is being applied. Unlike a spec in a backup, it must suit its runtime, and has no empty `reach`. */
+export const specSchema = v.pipe(storedSpecSchema, v.transform(withoutEmptyReach), runtimeCheck());
 
 /** `NAMESPACE/NAME` is for a deployment of another namespace that shares the quota. */
 const plannedNameSchema = v.pipe(

@@ -12,6 +12,10 @@ import { RestoredFleet } from "../../../backup/restored-fleet.ts";
 import { readRestored } from "../../../node/identity/pending-restore.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import { unknownDataNode } from "../../../model/storage/unknown-data-node.ts";
+import { defined } from "../../../model/assert.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { destinationsOf, withoutEmptyReach } from "../../../model/network/destinations.ts";
+import { exposuresOf } from "../../../model/network/exposure.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { ClaimDeletion } from "../../../kubernetes/claims/deletion.ts";
 import { claim } from "../../../kubernetes/translate/testing/objects.ts";
@@ -82,6 +86,23 @@ test("the backup contains a deployment's sleep policy", async () => {
   await node.muster("run web --scale-min 0 --scale-sleep freeze");
   await backup(file);
   expect(readBackup(readFileSync(file), file, undefined).deployments[0]?.spec.sleep?.mode).toBe("freeze");
+});
+
+test("a restore keeps a private port private, and the port and the reach of a 0.5.0 backup open", async () => {
+  await node.muster("run web -p 8080:80");
+  await backup(file);
+  const saved = defined(readBackup(readFileSync(file), file, undefined).deployments[0], "a deployment");
+  const { exposure: _exposure, ...spec } = saved.spec;
+  const restored = async (one: DeploymentSpec) => {
+    await node.close();
+    node = await createMemoryNode();
+    await node.agent.deployments.restore({ ...saved, spec: one });
+    await node.muster("apply --wait -f -", "{name: web, image: web, ports: ['8080:80']}");
+    const view = await new MusterClient(node.socketPath).inspect(spec);
+    return [exposuresOf(view.spec).get("8080/tcp"), destinationsOf(view.spec.template)];
+  };
+  expect(await restored(saved.spec)).toEqual(["private", []]);
+  expect(await restored(withoutEmptyReach(spec))).toEqual(["kept", ["machines", "metadata"]]);
 });
 
 test("the backup omits a claim's pending deletion, which could delete newer data", async () => {
