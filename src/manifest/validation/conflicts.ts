@@ -240,6 +240,9 @@ function placeConflicts({
   if (published === undefined && local === true) return ["is local but not published: set published"];
   if (address === undefined) return [];
   if (published === undefined) return ["has an address but is not published: set published"];
+  // Replicas would reach any host process with this port number there.
+  if (address.startsWith("169.254.1."))
+    return ["has an address of the link between replicas and their node: use an address of a machine"];
   if (local === true) return ["has both local and address: write two ports instead"];
   return published === anyPort
     ? ["has an address, so it cannot be published as auto: the replica's node may not have that address"]

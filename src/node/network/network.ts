@@ -10,7 +10,8 @@
 import type { Instant } from "../../core/machine.ts";
 import type { MembershipEvent } from "../../core/membership/protocol.ts";
 import type { TakenPort } from "../../core/placement/promise-table.ts";
-import { fleetNetwork } from "../../model/network/address.ts";
+import { machineHosts } from "../../model/fleet/websocket-address.ts";
+import { fleetNetwork, machineIpv4, nodeAddress } from "../../model/network/address.ts";
 import type { Advised } from "../../model/problems/advice.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
@@ -359,6 +360,18 @@ export class Network {
 
   machineAddresses(): readonly string[] {
     return this.#ports.machineNetwork.addresses();
+  }
+
+  /** Returns the addresses at which replicas may reach this machine, although no interface of its own has them. */
+  indirectAddresses(): readonly string[] {
+    const { id, fleetPrefix } = this.#options;
+    const self = this.#ports.discovery.sample().find((member) => member.id === id);
+    return [
+      // An outbound-only node gossips the addresses of its relays.
+      ...(self === undefined || self.meta.relays ? [] : machineHosts(self.addresses)),
+      ...(this.block === undefined ? [] : [machineIpv4(this.block)]),
+      nodeAddress(fleetPrefix, id, "machine"),
+    ];
   }
 
   publishedPorts(): readonly PublishedPort[] {

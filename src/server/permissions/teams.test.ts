@@ -2,12 +2,15 @@
  * Tests of isolation between teams: an editor cannot take ports or capacity from another team, or put content
  * into an operator's container.
  */
-import { afterAll, describe, expect, test } from "bun:test";
+import { afterAll, describe, expect, spyOn, test } from "bun:test";
 import { userAt, type User } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { rootCaller } from "../../model/permissions/caller.ts";
 import { undeclaredVersion } from "../../model/deployment/update-order.ts";
+import { defined } from "../../model/assert.ts";
+import { machineIpv4 } from "../../model/network/address.ts";
+import { Network } from "../../node/network/network.ts";
 import { exitCodes } from "../../cli/terminal/failure.ts";
 
 const node = await createMemoryNode({ nodes: 3 });
@@ -147,6 +150,25 @@ describe("published ports", () => {
         `is taken by nginx (pid 71) on ${name}`,
       );
     await succeeds(root, apply, onFirst("8086"));
+  });
+
+  test("an editor cannot open a program's port to replicas at an address that is on no interface", async () => {
+    const { routes, address, network, name } = node.world.node(3);
+    network.foreignPorts.set("8087/tcp", "postgres (pid 72)");
+    // A machine behind NAT does not have its advertised address.
+    const spy = spyOn(Network.prototype, "machineAddresses").mockReturnValue([]);
+    const overlay = machineIpv4(defined(routes.place, "a block").block);
+    try {
+      for (const host of [overlay, address.replace(/:\d+$/, "")])
+        for (const direct of [false, true]) {
+          const ports = [{ address: host, published: 8087, container: 80, direct }];
+          expect(await refusalOf(editor, "apply -f -", manifest("hole", { ports }))).toContain(
+            `is taken by postgres (pid 72) on ${name}`,
+          );
+        }
+    } finally {
+      spy.mockRestore();
+    }
   });
 });
 

@@ -220,8 +220,7 @@ export class Admission {
     const checked = [...added, ...started].filter(
       (port) =>
         claimedPlaces([port]).length > 0 &&
-        port.direct === undefined &&
-        (isConfined === true || port.address !== undefined),
+        (port.address !== undefined || (isConfined === true && port.direct === undefined)),
     );
     return claimed ?? takenPortsProblem(key, await this.#taken.onMachines(key, checked));
   }

@@ -19,7 +19,8 @@ import { findDemand, type NamespaceUsePorts } from "../quotas/namespace-use.ts";
 import { allPortsOf, sharePort } from "../../../model/network/published-aliases.ts";
 
 export interface TakenPortsPorts extends NamespaceUsePorts {
-  readonly network: Pick<Network, "block" | "publishedPorts" | "machineAddresses"> | undefined;
+  readonly network:
+    Pick<Network, "block" | "publishedPorts" | "machineAddresses" | "indirectAddresses"> | undefined;
   readonly fabric: Pick<Fabric, "portHolder">;
   readonly promiseTable: { summary(): PromiseTableSummary };
   readonly peers: Peers;
@@ -117,7 +118,12 @@ export class TakenPorts {
     // Leave out the promises of replicas on the host network, so that their ports are reported like those of
     // any other host process.
     const lines = summary.lines.filter(({ holdsPorts }) => holdsPorts !== true);
-    const here = ports.filter(({ address }) => address === undefined || addresses.includes(address));
+    const here = ports.flatMap((port): readonly PortSpec[] => {
+      const { address, ...unbound } = port;
+      if (address === undefined || addresses.includes(address)) return [port];
+      // Publishing opens the port to replicas at this address, where a host process would receive the connections.
+      return network?.indirectAddresses().includes(address) === true ? [unbound] : [];
+    });
     const taken = await takenPorts(fabric, { ...summary, lines }, here);
     return taken.map((one) => ({ port: formatHostPort(one), holder: one.holder }));
   }
