@@ -24,6 +24,7 @@ import type { CohortEffect, CohortInput, VoterChange } from "./messages.ts";
 import type { CohortOptions } from "./options.ts";
 import type { PlacementPolicy } from "./scheduling/placement-policy.ts";
 import { groupsBefore } from "../../model/cohort/ancestry.ts";
+import { unconfirmedMachine } from "../routing/census.ts";
 import { exposureForNodes } from "../../model/network/exposure.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { Proposals } from "./leader/proposals.ts";
@@ -302,7 +303,10 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       return this.#replyFromState(requestId);
     }
     if (this.#waiting.has(requestId)) return;
-    const behind = outdatedNodeNames(this.#fleet ?? emptyFleet, protocolOfChange(change));
+    // The receiving node has checked a declaration against its own census. It adds `exposure` even without one.
+    const behind = outdatedNodeNames(this.#fleet ?? emptyFleet, protocolOfChange(change)).filter(
+      (name) => change.kind !== "declare" || name !== unconfirmedMachine,
+    );
     if (behind.length > 0) return this.#reply(requestId, refused(behindProblem(behind)));
     const problem = this.#state && changeProblem(this.#state, change, this.#fleet ?? emptyFleet);
     if (problem !== undefined) return this.#reply(requestId, refused(problem));

@@ -38,7 +38,7 @@ export interface Addition {
 /**
  * The spec fields, field values and log entries that some supported release lacks.
  *
- * Agents and leaders refuse an addition until all nodes support it. A node that joins later without the version
+ * Agents and leaders refuse an addition until all nodes support it. A node that appears later without the version
  * gets neither a replica nor a vote of such a deployment. Delete a row once `oldestProtocol` reaches its version.
  */
 export const additions: Addition[] = [

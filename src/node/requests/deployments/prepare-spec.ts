@@ -18,9 +18,6 @@ import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { withStoredReach } from "./stored-reach.ts";
 import { unlistedPortProblem } from "../../../model/network/endpoint-access.ts";
 import { withAdmittedExposure } from "./spec-acceptance.ts";
-import { protocolOfSpec } from "../../../model/fleet/protocol.ts";
-import { unconfirmedMachine } from "../../../core/routing/census.ts";
-import { pause } from "../../../ports/clock.ts";
 
 type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kind" | "createOnly">;
 
@@ -49,10 +46,6 @@ export async function prepareSpec(
   const exposed = withAdmittedExposure(sealed.value, held?.spec, ports.discovery);
   if (!exposed.ok) return exposed;
   const spec = withStoredReach(ports.discovery, exposed.value, held);
-  // The leader refuses `exposure` until a census has confirmed the fleet's version, which takes a new fleet seconds.
-  const isEarly = (): boolean =>
-    held !== undefined && ports.discovery.behind(protocolOfSpec(spec)).includes(unconfirmedMachine);
-  for (let tries = 0; tries < 20 && isEarly(); tries += 1) await pause(ports.clock, 250);
   if (current !== "unread") {
     // `host-gateway` requires an operator only in a template with `reach`.
     const lateDenial = declarationProblem(options, spec, held?.spec) ?? unlistedPortProblem(spec);

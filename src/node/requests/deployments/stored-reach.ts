@@ -29,7 +29,7 @@ export function withStoredReach(
   return withReach(discovery, spec, isKept, current?.spec);
 }
 
-/** `before` is the spec that `spec` replaces or is based on. A machine that joins late does not open it again. */
+/** `before` is the spec that `spec` replaces or is based on. A downgraded machine does not open it again. */
 export function withReach(
   discovery: Discovery,
   spec: DeploymentSpec,
