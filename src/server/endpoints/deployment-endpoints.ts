@@ -15,7 +15,7 @@ import { orderHeader, orderIn } from "../requests/order-header.ts";
 import { templateDocumentBytesMax } from "../../model/deployment/template-document.ts";
 import { ownConfigsBytesMax } from "../../model/storage/own-config.ts";
 import { checkpointOf } from "../../model/history/chain.ts";
-import { protocolHeader, viewFor } from "../requests/protocol-header.ts";
+import { protocolHeader, refuseDroppedExposure, viewFor } from "../requests/protocol-header.ts";
 import { verifyQuery } from "../requests/verify-query.ts";
 import { specSchema } from "../requests/spec-body.ts";
 import {
@@ -96,6 +96,7 @@ export const deploymentEndpoints = [
     async handle({ api, caller, key, given: spec, headers, isGivenUp }) {
       assertSameDeployment(spec, key);
       assertNotRedacted(spec);
+      await refuseDroppedExposure(headers, api.deployments, spec);
       const options = {
         ...writeOptions({ caller, headers, isGivenUp }),
         createOnly: headers.get("if-none-match") === "*",
