@@ -68,7 +68,7 @@ describe("a new deployment", () => {
     }
   });
 
-  test("is closed before the first census, and so is its next version after an old machine joins", async () => {
+  test("is closed before the first census, and so is its next version after a machine is downgraded", async () => {
     const spy = spyOn(node.agent.discovery, "behind");
     spy.mockImplementation((version) => (version > 6 ? [unconfirmedMachine] : []));
     await apply(manifest("early")).finally(() => spy.mockRestore());
@@ -219,5 +219,32 @@ describe("a version from before the upgrade", () => {
     ];
     expect([await follow("3", "other"), await follow("3", "other")]).toEqual([notes, notes]);
     expect(await reachOf("a", "git")).toEqual([]);
+  });
+
+  test("with host-gateway stays in sync under GitOps, and its next change is refused like a bind mount", async () => {
+    const self = { namespace: "git", name: "gitops" };
+    const running = {
+      client: editor.client,
+      self,
+      values: {},
+      signal: new AbortController().signal,
+      log() {},
+    };
+    const follow = async (id: string, fields: string) => {
+      await compose("git", `c: {${fields}}`);
+      const folder = join(node.directory, "git");
+      return round(running, async () => ({ commit: id, subject: "change", folder }));
+    };
+    const host = 'extra_hosts: ["up:host-gateway"]';
+    await duringUpgrade(() => follow("4", `image: web, ${host}`));
+    expect((await follow("5", `image: web, ${host}`)).outcome).not.toBe("refused");
+    for (const [id, field, reason] of [
+      ["6", host, "a replica with host-gateway in its extra hosts"],
+      ["7", 'volumes: ["/srv:/srv"]', "a container that mounts host paths"],
+    ] as const)
+      expect(await follow(id, `image: other, ${field}`)).toMatchObject({
+        outcome: "refused",
+        faults: [expect.stringContaining(`(${reason}), so only an operator may deploy`)],
+      });
   });
 });
