@@ -9,6 +9,9 @@ import { versionTag } from "../../model/deployment/spec-version.ts";
 import { exposuresOf } from "../../model/network/exposure.ts";
 import { confined } from "../../model/permissions/confinement.ts";
 import { openObjectStore } from "../../kubernetes/objects/object-store.ts";
+import { round } from "../../addons/gitops/round.ts";
+import { CensusState, unconfirmedMachine } from "../../core/routing/census.ts";
+import { mainContainer } from "../../model/deployment/template.ts";
 import { defined } from "../../model/assert.ts";
 
 let node: MemoryNode;
@@ -77,6 +80,7 @@ describe("a new port", () => {
     ["{container: 1, public: true}", "is not published"],
     ["{container: 1, published: 1, local: true, public: true}", "both public and local"],
     ["{container: 1, published: 1, address: 192.0.2.7, public: false}", "cannot be private"],
+    ['"169.254.1.1:5433:1"', "has an address of the link between replicas and their node"],
     [
       '"private:1:1"], aliases: [{name: a, ports: [{port: 1, published: [1], public: true}]}',
       "both public and private",
@@ -160,6 +164,7 @@ describe("a port from before the upgrade", () => {
       const { errors } = await node.muster("apply -f -", manifest("old", '"private:6001:1"'));
       expect(errors).toContain("old has a private port, and old runs an earlier release");
       expect((await view("old")).spec.exposure).toBeUndefined();
+      expect(await succeeds("ps")).not.toContain("public since before the upgrade");
     }));
 
   test("stays public and a problem through later applies, which succeed", async () => {
@@ -172,6 +177,14 @@ describe("a port from before the upgrade", () => {
     await waitFor("the problem", async () =>
       (await succeeds("ps")).includes('apply "0.0.0.0:6001:1" or "private:6001:1"'),
     );
+  });
+
+  test("is no problem for the API and the metrics, so no alert fires for a healthy service", async () => {
+    const read = async (path: string) =>
+      (await fetch(`http://muster/${path}`, { unix: node.socketPath })).text();
+    expect(await read("v1/deployments/default/old")).toContain('"troubles":[]');
+    expect(await read("metrics")).toMatch(/^muster_deployment_well\{.*"old".*\} 1$/m);
+    expect(await succeeds("inspect old")).toContain("public since before the upgrade");
   });
 
   test("follows a statement without a new replica, and no rollback opens it again", async () => {
@@ -198,6 +211,58 @@ test("a renamed service takes over a port from before the upgrade", async () => 
   await duringUpgrade(() => release("first"));
   expect(await release("second")).toContain("public port 6601");
   expect(await clientsOf("second", "m")).toEqual({ "6601/tcp": "kept" });
+});
+
+test("a port from before the upgrade stays public under GitOps until a commit says private", async () => {
+  const folder = join(node.directory, "git");
+  const self = { namespace: "git", name: "gitops" };
+  const follow = async (commit: string, port: string, image: string) => {
+    await Bun.write(join(folder, "compose.yaml"), `{services: {web: {image: ${image}, ports: [${port}]}}}`);
+    const running = { client, self, values: {}, signal: new AbortController().signal, log() {} };
+    await round(running, async () => ({ commit, subject: "change", folder }));
+    const { spec } = await view("web", "git");
+    return [mainContainer(spec.template).image, exposuresOf(spec).get("6701/tcp")];
+  };
+  await duringUpgrade(() => follow("1", '"6701:1"', "web"));
+  expect(await follow("1", '"6701:1"', "web")).toEqual(["web", "kept"]);
+  expect(await follow("2", '"6701:1"', "other")).toEqual(["other", "kept"]);
+  const stated = "{target: 1, published: 6701, x-muster-public: false}";
+  expect(await follow("3", stated, "other")).toEqual(["other", "private"]);
+});
+
+test("a client of 0.5.0, which drops the prefix 0.0.0.0, cannot change the clients of a port", async () => {
+  await apply(manifest("skew", '"0.0.0.0:6801:1"'));
+  const { exposure: _exposure, ...spec } = (await view("skew")).spec;
+  const put = async (headers: Record<string, string>) => {
+    const request = { unix: node.socketPath, method: "PUT", headers, body: JSON.stringify(spec) };
+    return (await fetch("http://muster/v1/deployments/default/skew", request)).text();
+  };
+  expect(await put({ "muster-protocol": "6" })).toContain(
+    "would make the port 6801/tcp of default/skew private",
+  );
+  expect(await clientsOf("skew")).toEqual({ "6801/tcp": "public" });
+  expect(await put({})).toContain('"changed":true');
+  expect(await put({ "muster-protocol": "6" })).toContain('"changed":false');
+});
+
+test("with partial views, a deployment with a port is updated before a census confirms the upgrade", async () => {
+  const partial = await createMemoryNode({ viewSize: 8, images: ["other"] });
+  const spy = spyOn(CensusState.prototype, "behind").mockImplementation((version) =>
+    version > 6 ? [unconfirmedMachine] : [],
+  );
+  try {
+    for (const image of ["web", "other"]) {
+      const { code, errors } = await partial.muster(
+        "apply -f -",
+        manifest("a", '"6901:1"', `image: ${image}`),
+      );
+      expect(code, errors).toBe(0);
+    }
+    expect((await partial.muster("ps")).out).toContain("6901(private)");
+  } finally {
+    spy.mockRestore();
+    await partial.close();
+  }
 });
 
 test("a rollback restores a removed public port, and closes a port that the newer version opened", async () => {

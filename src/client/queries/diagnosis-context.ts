@@ -8,6 +8,8 @@ import type { MusterClient } from "../muster-client.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { offSiteCovered } from "./backup-coverage.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
+import { keptPortProblems } from "../../model/problems/kept-ports.ts";
+import { isUpgraded } from "../earlier-release.ts";
 
 export async function diagnosisContextOf(
   client: MusterClient,
@@ -17,7 +19,8 @@ export async function diagnosisContextOf(
   const [only] = views.length === 1 ? views : [];
   const awaitsData = only?.obstacles?.some(({ kind }) => kind === "data-away") === true;
   const around = awaitsData ? (await client.deployments(only.namespace)).filter(isKnown) : views;
-  return { others: views, network, backedUp: offSiteCovered(around), nowMs: Date.now() };
+  const showsKeptPorts = views.flatMap(keptPortProblems).length > 0 && (await isUpgraded(client));
+  return { others: views, network, backedUp: offSiteCovered(around), showsKeptPorts, nowMs: Date.now() };
 }
 
 export function isPublished(spec: Pick<DeploymentSpec, "template">): boolean {

@@ -30,7 +30,7 @@ import {
   type DeploymentProblem,
 } from "./deployment-problem.ts";
 import { allPortsOf } from "../network/published-aliases.ts";
-import { keptPortId, keptPortProblems } from "./kept-ports.ts";
+import { keptPortProblems } from "./kept-ports.ts";
 
 /**
  * A deployment with its problems, as the API returns it. The API omits network problems, which the CLI adds.
@@ -40,7 +40,10 @@ export interface DiagnosedDeployment extends DeploymentView {
 }
 
 export function withProblems(view: DeploymentView, around: DiagnosisContext): DiagnosedDeployment {
-  return { ...view, troubles: allProblemsOf(view, around) };
+  const problems = problemsOf(view, around);
+  // Beside work in progress, a lasting problem would be rated as an outage.
+  const isShown = around.showsKeptPorts === true && problems[0]?.needs !== "time";
+  return { ...view, troubles: isShown ? [...problems, ...keptPortProblems(view)] : problems };
 }
 
 /** Context for the diagnosis. Problems that depend on an omitted field are not reported. */
@@ -52,6 +55,8 @@ export interface DiagnosisContext {
   readonly others?: readonly Pick<Diagnosed, "namespace" | "name" | "awaits">[];
   /** The deployments whose data has off-site backups. */
   readonly backedUp?: ReadonlySet<DeploymentName>;
+  /** Set by `ps` and `inspect` once all machines are upgraded. Such a port must raise no alert and fail no wait. */
+  readonly showsKeptPorts?: boolean;
 }
 
 /**
@@ -75,21 +80,11 @@ const scheduleWaitMs = 15 * 60_000;
 
 type Diagnosed = Omit<WatchedDeployment, "images" | "labels">;
 
-/** Returns the problems that concern a wait or a change, most severe first. A healthy deployment has none. */
+/** Returns the problems, most severe first. The list is empty for a healthy deployment. */
 export function problemsOf(view: DeploymentView, around: DiagnosisContext): readonly DeploymentProblem[] {
-  return allProblemsOf(view, around).filter((one) => one.kind !== "reported" || one.id !== keptPortId);
-}
-
-function allProblemsOf(view: DeploymentView, around: DiagnosisContext): readonly DeploymentProblem[] {
-  const { template, programs = {}, exposure, application } = view.spec;
+  const { template, programs = {} } = view.spec;
   return problemsOfWatched(
-    {
-      ...view,
-      programs,
-      outline: outlineOf(template),
-      ports: allPortsOf(view.spec),
-      ...omitUndefined({ exposure, application }),
-    },
+    { ...view, programs, outline: outlineOf(template), ports: allPortsOf(view.spec) },
     view.freshness.source,
     around,
   );
@@ -197,8 +192,7 @@ export function problemsOfWatched(
   // Problems of a one-off run never need attention: the run's caller sees the error, and the leader cleans
   // up.
   if (view.outline.isOneOff === true) return [...leaderless, ...all.map((one) => problem(one, "time"))];
-  const sorted = [...leaderless, ...all.toSorted((a, b) => needs.indexOf(b.needs) - needs.indexOf(a.needs))];
-  return [...sorted, ...keptPortProblems(view, sorted)];
+  return [...leaderless, ...all.toSorted((a, b) => needs.indexOf(b.needs) - needs.indexOf(a.needs))];
 }
 
 function problem(symptom: Symptom, need: Need, ...helps: readonly Help[]): DeploymentProblem {

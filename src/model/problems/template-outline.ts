@@ -22,7 +22,6 @@ export interface Outline {
   readonly canOverlap: boolean;
   readonly networkMode?: string;
   readonly isOneOff?: true;
-  readonly isKubernetes?: true;
   readonly missing?: string;
 }
 
@@ -42,6 +41,5 @@ export function outlineOf(template: ReplicaTemplate): Outline {
     canOverlap: canOverlap(template),
     ...omitUndefined({ networkMode, missing }),
     ...(template.oneOff === undefined ? {} : { isOneOff: true }),
-    ...(template.document === undefined ? {} : { isKubernetes: true }),
   };
 }

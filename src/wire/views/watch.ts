@@ -33,7 +33,6 @@ export function watchedDeploymentOf(is: ViewRules): Checked<WatchedDeployment> {
       dataVolumes: v.array(v.string()),
       heldVolumes: v.exactOptional(v.array(v.string())),
       isHolder: v.exactOptional(v.literal(true)),
-      isKubernetes: v.exactOptional(v.literal(true)),
       canOverlap: v.boolean(),
       networkMode: v.exactOptional(v.string()),
       isOneOff: v.exactOptional(v.literal(true)),
