@@ -10,7 +10,8 @@ import { exposuresOf } from "../../model/network/exposure.ts";
 import { confined } from "../../model/permissions/confinement.ts";
 import { openObjectStore } from "../../kubernetes/objects/object-store.ts";
 import { round } from "../../addons/gitops/round.ts";
-import { CensusState, unconfirmedMachine } from "../../core/routing/census.ts";
+import { CensusState } from "../../core/routing/census.ts";
+import { unconfirmedMachine } from "../../model/fleet/protocol.ts";
 import { mainContainer } from "../../model/deployment/template.ts";
 import { defined } from "../../model/assert.ts";
 

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { userAt } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { round } from "../../addons/gitops/round.ts";
-import { unconfirmedMachine } from "../../core/routing/census.ts";
+import { unconfirmedMachine } from "../../model/fleet/protocol.ts";
 import { destinationsOf } from "../../model/network/destinations.ts";
 import { rootCaller } from "../../model/permissions/caller.ts";
 import { oneOffFrom } from "../../client/one-off/source-spec.ts";

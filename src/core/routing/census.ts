@@ -1,13 +1,11 @@
 /** The census, and the protocol version that the fleet uses. */
 import { censusNamesMax, censusOf } from "../../model/fleet/census.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
-import { oldestProtocol } from "../../model/fleet/protocol.ts";
+import { oldestProtocol, unconfirmedMachine } from "../../model/fleet/protocol.ts";
 import type { FleetCensus, Tally } from "./protocol.ts";
 
 /** The node nearest to this key takes the census. The digits spell "census" in ASCII. */
 export const censusKey = "63656e737573".padEnd(32, "0");
-/** Stands for the outdated machines while no census has shown whether there are any. */
-export const unconfirmedMachine = "a machine that the census has not confirmed yet";
 /** The oldest version among no members. */
 const noVersion = 0xffff;
 

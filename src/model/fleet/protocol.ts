@@ -112,6 +112,9 @@ export function protocolOfChange(change: { readonly kind: string; readonly spec?
   return change.spec === undefined ? own : Math.max(own, protocolOfDeclared(change.spec));
 }
 
+/** Stands for the outdated machines while no census has shown whether there are any. */
+export const unconfirmedMachine = "a machine that the census has not confirmed yet";
+
 /** Returns the problem that names the machines whose older release blocks a feature. */
 export function behindProblem(names: readonly string[]): Problem {
   const [are, them] = names.length === 1 ? ["runs", "it"] : ["run", "them"];

@@ -1,6 +1,6 @@
 /** Adds `reach: []` to a declared template, unless a stored version without the field keeps its destinations. */
 import { waitingUpdate } from "../../../core/cohort/versions/held-update.ts";
-import { unconfirmedMachine } from "../../../core/routing/census.ts";
+import { unconfirmedMachine } from "../../../model/fleet/protocol.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import { withoutEmptyReach } from "../../../model/network/destinations.ts";
