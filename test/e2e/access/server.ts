@@ -14,7 +14,8 @@ for (const port of ports.split(",").map(Number)) {
   for (const address of ["::", ...addresses]) {
     const socket = createSocket({ type: address.includes(":") ? "udp6" : "udp4", reuseAddr: true });
     socket.on("message", (_query, client) => socket.send(name, client.port, client.address));
-    socket.bind(port, address);
+    // Bun reports the ICMP error for a late reply to a client that has exited.
+    socket.bind(port, address, () => socket.on("error", () => {}));
   }
 }
 process.on("SIGTERM", () => process.exit(0));
