@@ -3,6 +3,7 @@ import type { Exposure } from "../model/network/reach.ts";
 import type { DeploymentView, ReplicaView } from "../model/views.ts";
 import { placeOf, formatHostPort } from "../model/network/host-port.ts";
 import { admitsEveryone, exposureOf, exposuresOf } from "../model/network/exposure.ts";
+import { joinPortRanges } from "../model/network/port-advice.ts";
 
 /**
  * Formats a deployment's published ports. A fixed port is open on every node. An automatic port is chosen
@@ -20,7 +21,7 @@ export function formatPublishedPorts(
     const shown = port.published === anyPort && same.length > 0 ? same : [port];
     return shown.map((one) => `${formatPublishedPort(one)}${clients}`);
   });
-  return [...new Set(texts)];
+  return joinPortRanges(texts);
 }
 
 export function formatClients(port: PortSpec, exposure: Exposure | undefined): string {

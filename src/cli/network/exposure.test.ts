@@ -58,7 +58,9 @@ describe("a new port", () => {
     expect(await succeeds("ps")).toContain("443(public),5432(private),127.0.0.1:9000");
     expect(await succeeds("inspect db")).toContain("5432:5432/tcp, private");
     expect(await succeeds("net")).toContain("default/db publishes 443 (public), 5432 (private)");
-    expect(await succeeds("run --name flag -p 53:53/udp web")).toContain("write -p 0.0.0.0:53:53/udp");
+    expect(await succeeds("run --name flag -p 53:53/udp -p 54:54 web")).toContain(
+      "write -p 0.0.0.0:53:53/udp -p 0.0.0.0:54:54\n",
+    );
   });
 
   test("keeps each statement through an export", async () => {
@@ -78,6 +80,7 @@ describe("a new port", () => {
   });
 
   test.each([
+    ['"public:1:1"', "0.0.0.0 makes a port public"],
     ["{container: 1, public: true}", "is not published"],
     ["{container: 1, published: 1, local: true, public: true}", "both public and local"],
     ["{container: 1, published: 1, address: 192.0.2.7, public: false}", "cannot be private"],
@@ -103,6 +106,18 @@ describe("a new port", () => {
       "80/tcp": "private",
       "auto:4/tcp": "private",
     });
+  });
+
+  test("in a Compose range is shown as a range, and the printed text opens all of it", async () => {
+    const file = (port: string) => `{name: calls, services: {turn: {image: web, ports: [${port}]}}}`;
+    const opened = '"0.0.0.0:7100-7109:100-109/udp"';
+    expect(await apply(file('"7100-7109:100-109/udp"'))).toContain(
+      `private ports 7100-7109/udp; to admit clients from the Internet, write ${opened}\n`,
+    );
+    await apply(file(opened));
+    expect(await succeeds("ps -n calls")).toContain(" 7100-7109/udp(public) ");
+    const { errors } = await node.muster("plan -f -", file('"private:7100:100"'));
+    expect(errors).toContain("x-muster-public: false in the long syntax");
   });
 
   test.each([
@@ -309,3 +324,10 @@ test.each([{ "5432": "public" }, { "0/tcp": "public" }, { "5432/tcp": "open" }])
     await expect(client.declare(spec, { createOnly: false })).rejects.toThrow("the body is invalid");
   },
 );
+
+test("inspect shows the destinations of a deployment only if one is open", async () => {
+  await apply("{name: closed, image: web}");
+  await apply('{name: gateway, image: web, extraHosts: ["host:host-gateway"]}');
+  expect(await succeeds("inspect closed")).not.toContain("reach:");
+  expect(await succeeds("inspect gateway")).toMatch(/^reach: +machines$/m);
+});

@@ -149,9 +149,10 @@ export function parsePort(written: string): Outcome<StatedPort, string> {
   if (host === "private" || everyAddress.includes(host)) return ok({ ...port, public: host !== "private" });
   if (ownAddress.includes(host)) return ok({ ...port, local: true });
   const address = parseAddress(host);
+  const hint = /^[a-z]+$/i.test(host) ? "; 0.0.0.0 makes a port public, and private makes it private" : "";
   return address.ok
     ? ok({ ...port, address: address.value })
-    : refused(`names ${host}, which ${address.error}`);
+    : refused(`names ${host}, which ${address.error}${hint}`);
 }
 
 /** Formats a port in the syntax that `parsePort` accepts. */

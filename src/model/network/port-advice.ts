@@ -23,3 +23,19 @@ export function formatStatement(port: PortSpec, notation: Notation, isPublic: bo
 export function formatPortName(port: PortSpec): string {
   return exposureKey(port).replace("/tcp", "");
 }
+
+/** Matches a number that is no part of an IPv4 address or a bracketed IPv6 address. */
+const portNumber = /(?<![\w.])\d+(?![\w.]|[^[]*\])/g;
+
+/** Drops duplicates, and joins three or more texts with consecutive ports, as in `9000-9004/udp`. */
+export function joinPortRanges(texts: readonly string[]): readonly string[] {
+  const left = new Set(texts);
+  return texts.flatMap((text) => {
+    if (!left.delete(text)) return [];
+    const plus = (step: number): string => text.replace(portNumber, (first) => `${Number(first) + step}`);
+    if (!left.has(plus(1)) || !left.has(plus(2))) return text;
+    let more = 0;
+    while (left.delete(plus(more + 1))) more++;
+    return text.replace(portNumber, (first) => `${first}-${Number(first) + more}`);
+  });
+}

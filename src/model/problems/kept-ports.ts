@@ -2,7 +2,7 @@
 import { deploymentName } from "../deployment/spec.ts";
 import { ingressProgram } from "../ingress/host-ports.ts";
 import { exposureOf } from "../network/exposure.ts";
-import { formatPortName, formatStatement, type Notation } from "../network/port-advice.ts";
+import { formatPortName, formatStatement, joinPortRanges, type Notation } from "../network/port-advice.ts";
 import { allPortsOf } from "../network/published-aliases.ts";
 import type { DeploymentView } from "../views.ts";
 import type { DeploymentProblem } from "./deployment-problem.ts";
@@ -20,7 +20,7 @@ export function keptPortProblems({ spec, rollout }: DeploymentView): readonly De
   // A Compose project is an application, and nothing else distinguishes its services.
   const inCompose =
     notation === "manifest" && spec.application !== undefined ? ` (Compose: ${choice("compose")})` : "";
-  const message = `public since before the upgrade: port ${kept.map(formatPortName).join(", ")}; apply ${choice(notation)}${inCompose}`;
+  const message = `public since before the upgrade: port ${joinPortRanges(kept.map(formatPortName)).join(", ")}; apply ${choice(notation)}${inCompose}`;
   const helps = [
     {
       kind: "follow-program",

@@ -19,7 +19,12 @@ import {
   withExposure,
   withKeptPorts,
 } from "../../../model/network/exposure.ts";
-import { formatPortName, formatStatement, type Notation } from "../../../model/network/port-advice.ts";
+import {
+  formatPortName,
+  formatStatement,
+  joinPortRanges,
+  type Notation,
+} from "../../../model/network/port-advice.ts";
 import { formatClients } from "../../../format/published-ports.ts";
 import { machinesBehind } from "../../../client/earlier-release.ts";
 
@@ -77,7 +82,7 @@ function clientNotes(
   const groups = Map.groupBy(ports, (port) => formatClients(port, exposure));
   const parts = [...groups].map(
     ([clients, some]) =>
-      `${clients} ${some.length === 1 ? "port" : "ports"} ${some.map(formatPortName).join(", ")}`,
+      `${clients} ${some.length === 1 ? "port" : "ports"} ${joinPortRanges(some.map(formatPortName)).join(", ")}`,
   );
   const old = exposuresOf(before);
   const closed = (groups.get("private") ?? []).filter(
@@ -90,10 +95,11 @@ function clientNotes(
       true,
     ),
   );
-  const shown = [...new Set(texts)];
+  // Only Compose has a notation for ranges.
+  const shown = notation === "compose" ? joinPortRanges(texts) : [...new Set(texts)];
   if (shown.length > 0)
     parts.push(
-      `to admit clients from the Internet, write ${shown.slice(0, 3).join(", ")}${shown.length > 3 ? " and so on" : ""}`,
+      `to admit clients from the Internet, write ${shown.slice(0, 3).join(notation === "flag" ? " " : ", ")}${shown.length > 3 ? " and so on" : ""}`,
     );
   if (behind.length > 0 && hasPrivatePort(withExposure(spec, undefined)))
     parts.push(`no port is private while an earlier release runs on ${behind.join(", ")}`);

@@ -57,6 +57,7 @@ import { allPortsOf } from "../../../model/network/published-aliases.ts";
 import { formatBudget } from "../../../model/deployment/disruption.ts";
 import { mountedSharedVolumesOf } from "../../../model/storage/volumes.ts";
 import { exposureField, formatClients } from "../../../format/published-ports.ts";
+import { destinationsOf } from "../../../model/network/destinations.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -189,6 +190,7 @@ function formatDeployment(
   if (template.floatingIp !== undefined) facts.push(["floating IP", template.floatingIp.address]);
   if (allow !== "") facts.push(["allow", allow]);
   if (view.spec.private === true) facts.push(["private", "true"]);
+  if (destinationsOf(template).length > 0) facts.push(["reach", destinationsOf(template).join(", ")]);
   for (const [program, settings] of Object.entries(view.spec.programs ?? {}))
     facts.push(["program", `${program} ${JSON.stringify(settings)}`]);
   if (application !== undefined) facts.push(["application", application]);

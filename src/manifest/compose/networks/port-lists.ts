@@ -95,7 +95,9 @@ function expandPorts(
       ? `a deployment has ${listLengthMax} ports at most`
       : published !== undefined && published.length !== targets.length
         ? "both ranges must have the same length"
-        : undefined;
+        : parts.host === "private" || parts.host === "public"
+          ? `${parts.host} is not an address: write 0.0.0.0 for a public port, or ${publicKey}: false in the long syntax for a private one`
+          : undefined;
   if (problem !== undefined) {
     report.refuse(item.at, problem);
     return [];

@@ -25,7 +25,7 @@ export function setPlainKeys(service: MapTree, draft: Draft, report: Report, row
         break;
       }
       case "texts": {
-        const texts = expectTexts(tree, name, report);
+        const texts = expectTexts(tree, "strings", report);
         draft.setList(name, [
           ...new Map(texts.map((from) => [from.value, { value: from.value, from }])).values(),
         ]);

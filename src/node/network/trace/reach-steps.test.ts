@@ -26,6 +26,13 @@ test("a refused connection to a machine names reach, unless the sender may reach
     expect(explainReach(refused, sender, undefined, port)).toBe(refused);
 });
 
+test("the advice for a refused connection to a machine has the notation of the sender's file", () => {
+  const adviceFor = (spec: object) =>
+    explainReach(refused, { ...web, spec: { ...web.spec, ...spec } }, undefined, port).advice;
+  expect(adviceFor({ application: "shop" })).toContain("x-muster-reach: [machines]");
+  expect(adviceFor({ template: { ...web.spec.template, document: {} } })).toContain("muster/reach: machines");
+});
+
 test("a refused connection to a replica with host networking names its ports, unless the port is listed", () => {
   const fields = { networkMode: "host", reach: [] } as const;
   expect(explainReach(refused, web, side("hass", fields), port).advice).toBe(

@@ -1,10 +1,10 @@
 /** Explains a failed trace by the rules that keep replicas from the ports of machines. */
-import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { destinationsOf } from "../../../model/network/destinations.ts";
 import { endpointAccessOf } from "../../../model/network/endpoint-access.ts";
 import type { PacketPort, TraceStepView } from "../../../model/network/network-views.ts";
 
-type Side = { readonly name: string; readonly spec: { readonly template: ReplicaTemplate } };
+type Side = { readonly name: string; readonly spec: Pick<DeploymentSpec, "template" | "application"> };
 
 /** An undefined side is a node. */
 export function explainReach(
@@ -27,7 +27,7 @@ export function explainReach(
       ? step
       : stop(
           `${sender.name} reaches only DNS and public ports of a machine`,
-          `connect to a deployment by its name, or add reach: [machines] to ${sender.name}`,
+          `connect to a deployment by its name, or add ${formatReachField(sender)} to ${sender.name}`,
         );
   const { hostPorts } = endpointAccessOf(receiver.spec.template);
   const isListed =
@@ -39,4 +39,9 @@ export function explainReach(
         `the name of ${receiver.name}, which has network: host, leads only to its ports`,
         `add ${port.number}/${port.protocol} to the ports of ${receiver.name}`,
       );
+}
+
+function formatReachField({ spec }: Side): string {
+  if (spec.template.document !== undefined) return "the pod annotation muster/reach: machines";
+  return `reach: [machines]${spec.application === undefined ? "" : " (Compose: x-muster-reach: [machines])"}`;
 }
