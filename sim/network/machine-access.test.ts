@@ -1,10 +1,11 @@
 /** The machines, public ports and private ports that each node sends to its fabric. */
-import { afterEach, describe, expect, test } from "bun:test";
+import { afterEach, describe, expect, spyOn, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { anyPort, type DeploymentSpec, type PortSpec } from "../../src/model/deployment/spec.ts";
 import { oldestProtocol, protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { formatHostPort } from "../../src/model/network/host-port.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
+import { PromiseTableDriver } from "../../src/node/promises/promise-table-driver.ts";
 import { datagramBytesMax } from "../../src/ports/transport.ts";
 import { encodeMembership } from "../../src/wire/membership/datagram.ts";
 import { templateOf } from "../workloads/profile.ts";
@@ -43,6 +44,28 @@ async function declare(world: World, exposure: NonNullable<DeploymentSpec["expos
   expect(response).toMatchObject({ ok: true });
   await world.run(3_000);
 }
+
+test("a replica's ports stay private while its successor with other ports waits on the same node", async () => {
+  const world = new World({ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
+  try {
+    await world.boot();
+    const holder = world.node(1);
+    await declare(world, {});
+    const { entries } = PromiseTableDriver.prototype;
+    const spy = spyOn(PromiseTableDriver.prototype, "entries").mockImplementation(function (
+      this: PromiseTableDriver,
+    ) {
+      return [...entries.call(this)].flatMap((old) => {
+        const containers = old.terms.template.containers.map((one) => ({ ...one, ports: ports.slice(0, 1) }));
+        return [old, { ...old, terms: { ...old.terms, template: { ...old.terms.template, containers } } }];
+      }) as never;
+    });
+    await declare(world, { "8080/tcp": "private" }).finally(() => spy.mockRestore());
+    expect(privateOn(holder)).toContainValues([80, 81, 82]);
+  } finally {
+    await world.close();
+  }
+});
 
 test("every port follows a change of its clients without a new replica, and after a reboot without a leader", async () => {
   const world = new World({ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });

@@ -90,7 +90,9 @@ export class MachineAccess {
       const closed = ports.filter(
         (port) => exposure && isOnEveryAddress(port) && exposure[exposureKey(port)] !== "public",
       );
-      privatePorts.set(replicaAddress(this.#options.fleetPrefix, terms.deployment, terms.replica), closed);
+      // A stopping replica and its successor have one address.
+      const address = replicaAddress(this.#options.fleetPrefix, terms.deployment, terms.replica);
+      privatePorts.set(address, [...(privatePorts.get(address) ?? []), ...closed]);
       const open = [
         ...ports.filter((port) => !closed.includes(port)),
         ...(report.chosenPorts ?? []).filter((port) => !closed.some((one) => isChosenFor(one, port))),
