@@ -150,6 +150,9 @@ describe("published ports", () => {
         `is taken by nginx (pid 71) on ${name}`,
       );
     await succeeds(root, apply, onFirst("8086"));
+    // Replicas reach a public port on every machine, and so would reach that program.
+    expect(await refusalOf(editor, "apply -f -", onFirst("0.0.0.0:8086"))).toContain("is taken by nginx");
+    await succeeds(editor, apply, onFirst("8086"));
   });
 
   test("an editor cannot open a program's port to replicas at an address that is on no interface", async () => {

@@ -24,7 +24,7 @@ import { findDemand, demandIn, type Finding } from "../quotas/namespace-use.ts";
 import type { GatedChange, QuotaGate } from "../quotas/quota-gate.ts";
 import { TakenPorts, type TakenPortsPorts } from "./taken-ports.ts";
 import { allPortsOf } from "../../../model/network/published-aliases.ts";
-import { withKeptPorts } from "../../../model/network/exposure.ts";
+import { exposureOf, withKeptPorts } from "../../../model/network/exposure.ts";
 
 export interface AdmissionPorts extends TakenPortsPorts {
   readonly quotas: Pick<Quotas, "of" | "covering">;
@@ -217,11 +217,18 @@ export class Admission {
     );
     // An operator may publish a port that a host process uses on some machines. The port then works on the
     // other machines.
-    const checked = [...added, ...started].filter(
-      (port) =>
-        claimedPlaces([port]).length > 0 &&
-        (port.address !== undefined || (isConfined === true && port.direct === undefined)),
-    );
+    // Replicas reach a public port on every machine, also where a host process has that port.
+    const isOpened = (port: PortSpec): boolean =>
+      change.kind === "declare" &&
+      exposureOf(port, change.spec.exposure ?? {}) === "public" &&
+      exposureOf(port, held?.spec.exposure) === "private";
+    const checked = ports
+      .filter((port) => isAdded(port) || started.includes(port) || isOpened(port))
+      .filter(
+        (port) =>
+          claimedPlaces([port]).length > 0 &&
+          (port.address !== undefined || (isConfined === true && port.direct === undefined)),
+      );
     return claimed ?? takenPortsProblem(key, await this.#taken.onMachines(key, checked));
   }
 }
