@@ -1,7 +1,7 @@
 /** Tests of packet tracing on the real kernel: the trace locates whatever blocks a packet. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { tunnelDefaults } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
-import { serviceAddress } from "../../src/model/network/address.ts";
+import { nodeAddress, serviceAddress } from "../../src/model/network/address.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import type { OverlayReplica } from "../../src/ports/overlay.ts";
@@ -72,6 +72,17 @@ describe.if(canRun("packet tracing", networkPrograms))("a packet trace", () => {
       "tunnel",
     ]);
     expect(await arriving(81)).toEqual(["fabric", "interface", "program: nothing listens on port 81/tcp"]);
+  });
+
+  test("reaches a replica's own published port on another machine, and is refused at an unused port", async () => {
+    const { node } = defined(rig.machines[2], "a third machine");
+    const to = { node, ipv6: nodeAddress(fleetPrefix, node, "machine") };
+    const whole = (number: number) =>
+      follow(near, { part: "whole", from: sender, to, port: { number, protocol: "tcp" } });
+    await follow(near, { part: "leaving", from: sender, to });
+    // The service has two replicas, so some connections return to the sender.
+    for (let round = 0; round < 12; round += 1) expect(await whole(8_080)).toEqual(["way"]);
+    expect(await whole(8_081)).toEqual(["way: TCP connection: fd77::3 refused"]);
   });
 
   test("stops at a firewall between machines, and the receiver reports whether packets arrive", async () => {

@@ -255,8 +255,8 @@ export class HostOverlay implements Overlay {
   async trace(request: PacketTraceRequest): Promise<readonly PacketStep[]> {
     const { clock, fabric } = this.#ports;
     const { tunnel, balancer } = this.#joined();
-    const { node } = defined(this.#place, "the node's overlay configuration");
-    const ports = { clock, node, kernel: fabric.kernel(), tunnel, balancer, problem: this.#problem };
+    const place = defined(this.#place, "the node's overlay configuration");
+    const ports = { ...place, clock, kernel: fabric.kernel(), tunnel, balancer, problem: this.#problem };
     return new PacketTrace(ports).follow(request);
   }
 

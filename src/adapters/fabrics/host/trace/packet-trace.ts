@@ -4,6 +4,7 @@
  */
 import { advise } from "../../../../model/problems/advice-text.ts";
 import type { NodeId } from "../../../../model/ids.ts";
+import { nodeAddress } from "../../../../model/network/address.ts";
 import { stepAdvice } from "../../../../model/network/network-views.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import {
@@ -28,6 +29,7 @@ export interface PacketTracePorts {
   readonly clock: Clock;
   /** This node's ID. */
   readonly node: NodeId;
+  readonly fleetPrefix: string;
   readonly kernel: KernelHandles;
   readonly tunnel: Pick<Tunnel, "probePath" | "receivesFrom" | "paths">;
   readonly balancer: Pick<Balancer, "backendsOf">;
@@ -227,12 +229,18 @@ export class PacketTrace {
   }
 
   async #endToEnd({ from, to, port }: RequestPart<"whole">): Promise<PacketStep> {
-    const { clock, kernel } = this.#ports;
+    const { clock, kernel, tunnel, fleetPrefix } = this.#ports;
+    // Connect to another machine as a client does. Its overlay address gets no masquerade, so a replica's
+    // connection to its own published port would time out there.
+    const isMachine = to.ipv6 === nodeAddress(fleetPrefix, to.node, "machine");
+    const path = tunnel.paths().find((one) => isMachine && one.node === to.node && !isOutboundOnly(one));
     const within = <T>(open: () => T): T =>
       from === undefined ? open() : kernel.namespaces.within(from.networkNamespace, open);
     const source = { clock, within };
     const { passes, detail } =
-      port?.protocol === "tcp" ? await connectionTo(source, to, port.number) : await echoFrom(source, to);
+      port?.protocol === "tcp"
+        ? await connectionTo(source, to, port.number, path?.address)
+        : await echoFrom(source, to);
     return { at: "way", passes, detail, ...(passes ? {} : { advice: dropped }) };
   }
 }
@@ -260,11 +268,13 @@ async function connectionTo(
   source: PacketSource,
   { ipv4, ipv6 }: PacketTarget,
   port: number,
+  instead: string | undefined,
 ): Promise<Arrival> {
-  const tries = [
+  const overlay = [
     ...(ipv4 === undefined ? [] : [{ name: "IPv4", address: ipv4Bytes(ipv4) }]),
     { name: "IPv6", address: ipv6Bytes(ipv6) },
   ];
+  const tries = instead === undefined ? overlay : [{ name: instead, address: addressBytes(instead) }];
   const results = await Promise.all(
     tries.map(async ({ name, address }) => {
       const result = await tryConnection(source, address, port);
