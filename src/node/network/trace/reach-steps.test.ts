@@ -17,13 +17,20 @@ const side = (name: string, fields: Partial<ReplicaTemplate>) => ({
 });
 const web = side("web", { reach: [] });
 
-test("a refused connection to a machine names reach, unless the sender may reach machines", () => {
+test("a refused connection to a machine names reach, or the missing listener if the sender may reach machines", () => {
   expect(explainReach(refused, web, undefined, port)).toMatchObject({
     at: "rules",
     advice: expect.stringContaining("add reach: [machines] to web"),
   });
   for (const sender of [side("old", {}), side("open", { reach: ["machines"] }), undefined])
-    expect(explainReach(refused, sender, undefined, port)).toBe(refused);
+    expect(explainReach(refused, sender, undefined, port).advice).toStartWith("nothing listens on port 9100");
+  expect(explainReach(refused, side("inner", { networkMode: "internal" }), undefined, port)).toBe(refused);
+});
+
+test("a connection to a machine that times out blames neither reach nor a missing listener", () => {
+  const silent = { ...refused, detail: "TCP connection: 192.0.2.1 timed out" };
+  for (const sender of [web, side("open", { reach: ["machines"] })])
+    expect(explainReach(silent, sender, undefined, port)).toBe(silent);
 });
 
 test("the advice for a refused connection to a machine has the notation of the sender's file", () => {

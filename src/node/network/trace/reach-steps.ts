@@ -13,8 +13,8 @@ export function explainReach(
   receiver: Side | undefined,
   port: PacketPort | undefined,
 ): TraceStepView {
-  if (step.at !== "way" || sender === undefined || port === undefined) return step;
-  const { template } = sender.spec;
+  if (step.at !== "way" || port === undefined) return step;
+  const { networkMode } = sender?.spec.template ?? {};
   const stop = (detail: string, advice: string): TraceStepView => ({
     ...step,
     at: "rules",
@@ -22,18 +22,21 @@ export function explainReach(
     detail,
     advice,
   });
-  if (receiver === undefined)
-    return step.passes || template.networkMode === "internal" || destinationsOf(template).includes("machines")
-      ? step
+  if (receiver === undefined) {
+    // The rules refuse a connection and never drop it, so they do not explain a timeout.
+    if (!step.detail.endsWith("refused") || networkMode === "internal") return step;
+    return sender === undefined || destinationsOf(sender.spec.template).includes("machines")
+      ? { ...step, advice: `nothing listens on port ${port.number} at that address: check the port number` }
       : stop(
           `${sender.name} reaches only DNS and public ports of a machine`,
           `connect to a deployment by its name, or add ${formatReachField(sender)} to ${sender.name}`,
         );
+  }
   const { hostPorts } = endpointAccessOf(receiver.spec.template);
   const isListed =
     hostPorts?.some((one) => one.container === port.number && one.protocol === port.protocol) ?? true;
   // For a UDP port, the trace sends only an echo request.
-  return isListed || template.networkMode === "host" || (step.passes && port.protocol === "tcp")
+  return isListed || !sender || networkMode === "host" || (step.passes && port.protocol === "tcp")
     ? step
     : stop(
         `the name of ${receiver.name}, which has network: host, leads only to its ports`,
