@@ -1,10 +1,12 @@
 /** Tests of the WireGuard tunnel. They use the kernel module if available, and wireguard-go otherwise. */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { PeerTable } from "../../src/adapters/fabrics/host/peers/peer-table.ts";
 import type { Tunnel } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import { parseAdvertisedKey } from "../../src/adapters/fabrics/host/wireguard/wireguard-key.ts";
+import { encryptionOffReason } from "../../src/model/network/encryption.ts";
 import type { OverlayPeer } from "../../src/ports/overlay.ts";
 import { rounds } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
@@ -231,6 +233,31 @@ describe.if(canRun("WireGuard tunnel encryption", [...networkPrograms, "wg", "wi
       await tunnels[0]?.repair();
       expect(tunnels[0]?.state()).toMatchObject({ key: undefined, mtuBytes: 1_450, problems: [] });
       expect(await tunnels[0]?.repair()).toEqual([]);
+    });
+
+    test("a node with encryption off names the setting and regains its MTU after a peer that needs WireGuard has left", async () => {
+      rig = await makeTunnelRig(4);
+      const [first, second, third] = rig.nodes;
+      const [one, other] = [await restart(first, "off"), await restart(second, "off")];
+      const leaving = await upgrade(third);
+      const plain = [first.peer, second.peer];
+      const strict = { ...third.peer, ...required, key: leaving.key ?? "" };
+      using recorded = spyOn(PeerTable.prototype, "recordMeasurement");
+      await one.setPeers([strict]);
+      await leaving.setPeers([{ ...first.peer, ...required, key: one.key ?? "" }]);
+      await untilAll("the encrypted path works", [one], () => one.paths()[0]?.roundTripMs !== undefined);
+      // The second node does not reply yet, so the first node's MTU shrinks while it probes that path.
+      await one.setPeers(plain);
+      await one.setPeers([...plain, strict]);
+      await other.setPeers(plain);
+      const isMeasured = () =>
+        recorded.mock.calls.some(([found]) =>
+          [...found].some(([{ node }, bytes]) => node === second.peer.node && bytes),
+        );
+      await untilAll("the path to the second node is measured", [one], isMeasured);
+      expect(one.state().mtuBytes).toBe(1_370);
+      await one.setPeers(plain);
+      expect(one.state()).toMatchObject({ mtuBytes: 1_450, plain: [{ reason: encryptionOffReason }] });
     });
 
     test("no packet between two machines is lost while a third joins and leaves, and their agents restart", async () => {

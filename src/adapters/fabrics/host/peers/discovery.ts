@@ -17,8 +17,8 @@ export interface PeerDiscoveryPorts {
 }
 
 export interface DiscoveryCallbacks {
-  /** Returns the fleet's IPv6 prefix and the tunnel's current MTU. */
-  size(): { readonly fleetPrefix: string; readonly mtuBytes: number };
+  /** Returns the fleet's IPv6 prefix and the tunnel's current MTU. `shrinks` counts the reductions of that MTU. */
+  size(): { readonly fleetPrefix: string; readonly mtuBytes: number; readonly shrinks: number };
   /** Called when new path results are available, with the nodes whose path MTU has changed. */
   onMeasured(resized: readonly NodeId[]): void;
   /** Called when traffic to these nodes switches to WireGuard. */
@@ -40,7 +40,7 @@ export class PeerDiscovery {
   async discover(targets: readonly OverlayPeer[]): Promise<void> {
     const { clock, log, paths, peers } = this.#ports;
     try {
-      const { fleetPrefix, mtuBytes } = this.#tunnel.size();
+      const { fleetPrefix, mtuBytes, shrinks } = this.#tunnel.size();
       if (targets.length > 0) {
         const found = await paths.measure(
           fleetPrefix,
@@ -49,6 +49,8 @@ export class PeerDiscovery {
           ({ node }) => peers.reached(node)?.ipv4MtuBytes,
         );
         if (this.#isClosed) return;
+        // Probes above the new MTU never left this node, and would set a lasting limit that the path lacks.
+        if (this.#tunnel.size().shrinks !== shrinks) return await this.discover(targets);
         this.#tunnel.onMeasured(peers.recordMeasurement(found, mtuBytes, clock.now()));
       }
       const unsecured = peers.unsecured();

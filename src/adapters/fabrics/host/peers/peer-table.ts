@@ -144,11 +144,11 @@ export class PeerTable {
     if (peers.length > 0) this.#pathsChanged();
   }
 
-  /** Returns the peers whose traffic is unencrypted, with the reason. */
-  plain(): readonly { readonly peer: string; readonly reason: string }[] {
+  /** Returns the peers whose traffic is unencrypted, with the reason, which is `keyless` for a peer without a key. */
+  plain(keyless: string): readonly { readonly peer: string; readonly reason: string }[] {
     return [...this.#peers.values()]
       .filter(({ peer, isSecured }) => !isSecured && allowsPlain(peer))
-      .map(({ peer: { name, key } }) => ({ peer: name, reason: plainReason(key) }));
+      .map(({ peer: { name, key } }) => ({ peer: name, reason: plainReason(key, keyless) }));
   }
 
   all(): readonly OverlayPeer[] {
@@ -356,8 +356,8 @@ function isSame(one: OverlayPeer | undefined, other: OverlayPeer): boolean {
   );
 }
 
-function plainReason(key: string | undefined): string {
-  if (key === undefined) return "WireGuard is not in use";
+function plainReason(key: string | undefined, keyless: string): string {
+  if (key === undefined) return keyless;
   const port = parseAdvertisedKey(key)?.port;
   return `no reply over WireGuard yet; if this persists, check that firewalls allow UDP port ${port} in both directions`;
 }

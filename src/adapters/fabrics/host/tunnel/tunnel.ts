@@ -8,6 +8,7 @@
  */
 import { assert } from "../../../../model/assert.ts";
 import type { NodeId } from "../../../../model/ids.ts";
+import { encryptionOffReason } from "../../../../model/network/encryption.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import {
@@ -122,6 +123,7 @@ export class Tunnel {
   #place: OverlayPlace | undefined;
   #links: readonly TunnelLink[] = [];
   #mtuBytes = defaultMtuBytes;
+  #shrinks = 0;
   #arePeersSet = false;
   #isSettled = false;
   #isClosed = false;
@@ -146,7 +148,11 @@ export class Tunnel {
     this.#discovery = new PeerDiscovery(
       { clock, log, paths: this.#paths, peers: this.#peers },
       {
-        size: () => ({ fleetPrefix: this.#joined().fleetPrefix, mtuBytes: this.#mtuBytes }),
+        size: () => ({
+          fleetPrefix: this.#joined().fleetPrefix,
+          mtuBytes: this.#mtuBytes,
+          shrinks: this.#shrinks,
+        }),
         onMeasured: (resized) => {
           if (resized.length > 0) this.#watch.ignoring(() => this.#routeThrough(resized));
           this.#watch.ignoring(() => this.#resize());
@@ -318,10 +324,11 @@ export class Tunnel {
   state(): TunnelState {
     const problems = [...this.#peers.problems(), ...this.#entries.failures()];
     const { key } = this;
-    const reason = this.#encryption?.problem ?? "WireGuard is not in use";
+    const unused = this.#options.encryption?.use === "off" ? encryptionOffReason : "WireGuard is not in use";
+    const reason = this.#encryption?.problem ?? unused;
     const peers = this.#peers.all();
     const isClosed = peers.length > 0 && peers.every(({ needsEncryption }) => needsEncryption);
-    const plain = key === undefined && !isClosed ? [{ reason }] : this.#peers.plain();
+    const plain = key === undefined && !isClosed ? [{ reason }] : this.#peers.plain(unused);
     if (key === undefined && isClosed) problems.unshift(`this machine cannot encrypt: ${reason}`);
     const isNone = key === undefined || (plain.length > 0 && plain.length === peers.length);
     const encryption = isNone ? "none" : plain.length === 0 ? "wireguard" : "partly";
@@ -492,6 +499,7 @@ export class Tunnel {
     this.#ensureDevices(this.#joined());
     // Probe again, because the larger size has not been tested.
     if (this.#mtuBytes > before) void this.#discovery.discover(this.#peers.all());
+    else this.#shrinks += 1;
   }
 }
 
