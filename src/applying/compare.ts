@@ -17,6 +17,7 @@ import { resolveVolumes } from "./volumes/resolve.ts";
 import { holdersOf } from "../model/storage/held-mounts.ts";
 import { isAwaitedJob } from "./deployments/outdated-jobs.ts";
 import { sleepNotes } from "./deployments/notes/sleep.ts";
+import { exposureNotes, openingStart } from "./deployments/notes/ports.ts";
 import { endedReachMessages } from "./deployments/notes/ended-reach.ts";
 
 /** How a deployment or document differs from its declaration. */
@@ -107,6 +108,7 @@ export async function compare(
   const documents = compareDocuments(declared);
   const differing = new Set(documents.flatMap(({ name, has }) => (has === "same" ? [] : name)));
   const ended = await endedReachMessages(client, specs, views, { services: projects.services, resolved });
+  const exposures = await exposureNotes(client, specs, views, projects);
   const { warning = [], note = [] } = Object.groupBy(messages, ({ severity }) => severity);
   return {
     ...projects,
@@ -117,6 +119,9 @@ export async function compare(
     notes: [
       ...warning.map((one) => `warning: ${formatMessage(one)}`),
       ...ended.map(formatMessage),
+      ...specs
+        .flatMap((spec) => exposures(spec).map(({ reason }) => `${spec.name}: ${reason}`))
+        .filter((line) => line.includes(openingStart)),
       ...projects.notes,
       ...withPorts
         .flatMap(({ notes }) => notes)

@@ -263,6 +263,18 @@ test("an instance that another has overtaken does not apply its old commit", asy
   expect(await names()).toEqual(["new"]);
 });
 
+test("the record of a commit says how to open a new private port, until the next commit", async () => {
+  const compose =
+    'services: { db: { image: web, ports: ["5432:5432"] }, web: { image: web, ports: ["80:80"] } }';
+  await push({ "compose.yaml": compose });
+  const notes = [
+    expect.stringMatching(/^db: private port 5432.*from the Internet, write "?0.0.0.0:5432:5432/),
+  ];
+  for (const _ of [1, 2]) expect((await look()).notes).toEqual(notes);
+  await push({ "compose.yaml": compose });
+  expect((await look()).notes).toEqual([]);
+});
+
 test("an unreachable repository is logged once, and drift is not reverted meanwhile", async () => {
   await push({ "web.yaml": service("web") });
   await look();

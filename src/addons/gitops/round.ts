@@ -27,8 +27,10 @@ import { isCausedByCommit, lineLengthMax, linesMax, linesOf, shortened } from ".
 import { releaseAuthor, releaseId, watchRelease } from "./atomic.ts";
 import { versionWorks } from "../../client/waiting/working.ts";
 import { endedReachStart } from "../../applying/deployments/notes/ended-reach.ts";
+import { openingStart } from "../../applying/deployments/notes/ports.ts";
 
 const putBackMax = 10;
+const isLasting = (note: string): boolean => note.startsWith(endedReachStart) || note.includes(openingStart);
 
 /** Runs one round and returns the new status. Rejects if the store cannot be read or written. */
 export async function round(running: RunContext, checkOut: () => Promise<Checkout>): Promise<Status> {
@@ -104,9 +106,10 @@ async function applyCommit(
     for (const one of [...wanted, ...documents]) refuseOtherManager(self, one, views);
     const owned = views.filter(({ name, spec }) => spec.application === self.name && name !== self.name);
     const removed = removedFrom(projects, owned, values, before.source);
-    // Only the round that applies a commit finds this note, which must stay in the commit's record.
-    const lasting = isNew ? [] : before.notes.filter((note) => note.startsWith(endedReachStart));
-    const notes = [...new Set([...lasting, ...notesOf(projects, owned)])];
+    // Only the round that applies a commit finds the lasting notes, which must keep their place in the commit's record.
+    const found = notesOf(projects, owned);
+    const lasting = isNew ? [] : before.notes.filter((note) => isLasting(note) || found.includes(note));
+    const notes = [...new Set([...lasting, ...found])];
     const { differing, declared, failed: all, waiting } = decide(wanted, before.failed, isNew);
     const failed = all.map((one) => ({ ...one, cause: one.cause.slice(0, 200) }));
     const faults = [...waiting, ...projects.waiting.map((line) => line.slice(0, lineLengthMax))];

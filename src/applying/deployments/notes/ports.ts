@@ -28,7 +28,10 @@ import {
 import { formatClients } from "../../../format/published-ports.ts";
 import { machinesBehind } from "../../../client/earlier-release.ts";
 
+type ExposureNote = Extract<Note, { kind: "exposure" }>;
 type Publisher = Pick<DeploymentSpec, "namespace" | "name" | "template">;
+
+export const openingStart = "to admit clients from the Internet, write";
 
 /** Returns the network state of all nodes, or undefined if no spec publishes a port. */
 export async function networkFor(
@@ -57,7 +60,7 @@ export async function exposureNotes(
   specs: readonly DeploymentSpec[],
   views: readonly DeploymentView[],
   { services }: { readonly services?: readonly string[] } = {},
-): Promise<(spec: DeploymentSpec) => readonly Note[]> {
+): Promise<(spec: DeploymentSpec) => readonly ExposureNote[]> {
   const behind = specs.some(isPublished) ? await machinesBehind(client) : [];
   const current = views.map(({ spec }) => spec);
   return (spec) => {
@@ -75,7 +78,7 @@ function clientNotes(
   before: DeploymentSpec | undefined,
   notation: Notation,
   behind: readonly string[],
-): readonly Note[] {
+): readonly ExposureNote[] {
   const ports = allPortsOf(spec).filter(({ published, local }) => published !== undefined && local !== true);
   if (ports.length === 0) return [];
   const { exposure } = behind.length > 0 ? { exposure: undefined } : withExposure(spec, before);
@@ -99,7 +102,7 @@ function clientNotes(
   const shown = notation === "compose" ? joinPortRanges(texts) : [...new Set(texts)];
   if (shown.length > 0)
     parts.push(
-      `to admit clients from the Internet, write ${shown.slice(0, 3).join(notation === "flag" ? " " : ", ")}${shown.length > 3 ? " and so on" : ""}`,
+      `${openingStart} ${shown.slice(0, 3).join(notation === "flag" ? " " : ", ")}${shown.length > 3 ? " and so on" : ""}`,
     );
   if (behind.length > 0 && hasPrivatePort(withExposure(spec, undefined)))
     parts.push(`no port is private while an earlier release runs on ${behind.join(", ")}`);
