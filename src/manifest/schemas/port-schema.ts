@@ -86,8 +86,13 @@ const portSchema = shortOrLong(
   ),
 );
 
+/** `0.0.0.0` and `[::]` each mean all addresses, so Docker's pair of them is one port. */
+const withoutRepeats = v.filterItems<StatedPort[]>(
+  (port, at, all) => port.public !== true || all.findIndex((one) => Bun.deepEquals(one, port)) === at,
+);
+
 export const portsForm: Form<readonly PortSpec[]> = {
-  schema: v.optional(listOf("a list of ports", portSchema), []),
+  schema: v.optional(v.pipe(listOf("a list of ports", portSchema), withoutRepeats), []),
   write: (ports) => ports.map(shortestPort),
   canonical: (ports) => ports.toSorted(byPort),
 };

@@ -106,6 +106,15 @@ test("run accepts duplicate names and a fourth DNS server, which a manifest reje
   });
 });
 
+test("a port on both 0.0.0.0 and [::] is one public port, from flags and from a manifest", async () => {
+  const { out } = await node.muster("run -p 0.0.0.0:7001:80 -p [::]:7001:80 --manifest --json app");
+  expect(JSON.parse(out).ports).toEqual(["0.0.0.0:7001:80/tcp"]);
+  const manifest = '{ name: app, image: app, ports: ["0.0.0.0:7001:80", "[::]:7001:80"] }';
+  expect(await node.muster("plan -f -", manifest)).toMatchObject({
+    errors: expect.not.stringContaining("duplicate"),
+  });
+});
+
 test("--network host and --ipc host are written to the manifest", async () => {
   const { out } = await muster([
     "run",
