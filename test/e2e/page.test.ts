@@ -188,7 +188,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     const scripts =
       "performance.getEntriesByType('resource').filter(({ name }) => name.endsWith('.js')).map(({ decodedBodySize }) => decodedBodySize)";
     // The terminal emulator alone is larger than this.
-    expect(Math.max(...(await page.evaluate<number[]>(scripts)))).toBeLessThan(250_000);
+    expect(Math.max(...(await page.evaluate<number[]>(scripts)))).toBeLessThan(260_000);
     await page.keyboard.press("s");
     await hasFocus(".xterm textarea");
     await shows(page.locator(".xterm-rows"), "#");

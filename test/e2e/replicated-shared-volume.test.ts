@@ -115,7 +115,7 @@ describe.skipIf(!canReplicate("shared replicated volumes", []))("shared replicat
         const serve = `${drainOnTerm}; httpd -p 80 -h /tmp; sleep 2; echo ${version} >/tmp/index.html; ${idle}`;
         const other = `trap exit TERM; ${idle}`;
         const services = {
-          web: { ...service(serve, "files:/files"), ports: [`${port}:80`] },
+          web: { ...service(serve, "files:/files"), ports: [`0.0.0.0:${port}:80`] },
           worker: service(other, "files:/files"),
           db: service(store, "data:/data", "files:/files"),
           backup: service(other, "data:/data"),

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
-import { missingTools } from "./binary.ts";
+import { binaryPath, missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 import { buildRelease, missingRelease } from "./release-programs.ts";
 
@@ -20,7 +20,11 @@ describe.skipIf(missing.length > 0 && process.env["CI"] !== "true").each(fleets)
     beforeAll(async () => {
       const release = await buildRelease();
       const programs = Object.fromEntries(outdated.split(" and ").map((machine) => [machine, release]));
-      fleet = await Fleet.up("uppt", 3, { programs });
+      // The base release joins only a fleet that still has such a machine.
+      fleet = await Fleet.up("uppt", 3, { programs: { n1: release, ...programs } });
+      await fleet.lab("kill-agent", "n1");
+      await fleet.lab("start-agent", "n1", "--program", binaryPath);
+      await fleet.untilAllAlive();
       await declare("n1", "first");
       await lock("n1");
     });

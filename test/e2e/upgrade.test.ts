@@ -86,6 +86,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     let programs = "";
     /** An image that no machine has. */
     let late = "";
+    let nextImage = "";
     /** The manifest fields of a service whose image has a `VOLUME`. */
     let notes: object;
     /** The spec of `again` before it was restarted. */
@@ -141,6 +142,8 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       history = await eventsOf("web");
       await mustRun(["umoci", "insert", "--image", `${layout}:1`, "--tag", "2", import.meta.path, "/late"]);
       late = await fleet.push(layout, "2", "late");
+      await mustRun(["umoci", "insert", "--image", `${layout}:1`, "--tag", "3", import.meta.path, "/next"]);
+      nextImage = await fleet.push(layout, "3", "next");
       const addresses = (await fleet.status()).map(({ address }) => `http://${address}:${port}/`);
       startupLogs = new Set(await logLines());
       requests = new Requests(fleet, addresses);
@@ -477,7 +480,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     });
 
     test("closes the host processes at the next change of the image, and keeps the port public", async () => {
-      await applyOpen(binaryPath, { image: late });
+      await applyOpen(binaryPath, { image: nextImage });
       await fleet.untilExactly("n1", "open", 1);
       before = containers();
       await untilCurlExits(7, hostPort, openNamespace());
@@ -490,7 +493,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         ["0.0.0.0", 0],
         ["private", 7],
       ] as const) {
-        await applyOpen(binaryPath, { image: late, ports: [`${prefix}:${openPort}:80`] });
+        await applyOpen(binaryPath, { image: nextImage, ports: [`${prefix}:${openPort}:80`] });
         await untilPortIsProblem(false);
         await untilCurlExits(code, openPort);
       }
