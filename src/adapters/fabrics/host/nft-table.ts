@@ -60,10 +60,26 @@ export const nodeAccessSets = ["machines4", "machines6", "open"] as const;
  */
 export function translatePorts([four, six]: readonly [string, string]): readonly string[] {
   return ["tcp", "udp"].flatMap((protocol) => [
-    `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to meta l4proto . th dport map @${four}`,
-    `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to meta l4proto . th dport map @${six}`,
+    `meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to meta l4proto . th dport map @${four}`,
+    `meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to meta l4proto . th dport map @${six}`,
   ]);
 }
+
+/**
+ * Returns the DNAT rules for ports that are published on one address. There is one pair of maps per protocol,
+ * because old nft versions require a map's key to have as many parts as its value.
+ */
+export function translateAddresses(
+  maps: Readonly<Record<Protocol, readonly [string, string]>>,
+): readonly string[] {
+  return Object.entries(maps).flatMap(([protocol, [four, six]]) => [
+    `meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to ip daddr . th dport map @${four}`,
+    `meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to ip6 daddr . th dport map @${six}`,
+  ]);
+}
+
+/** The first rule of a chain that translates ports. One route lookup serves all rules after it. */
+export const onlyLocal = "fib daddr type != local return";
 
 /** `nft` normally takes milliseconds, but the machine may be overloaded. */
 const nftTimeoutMs = 30_000;
@@ -91,12 +107,7 @@ export function nodeTableRules(options: NftTableOptions): string {
   const translate = translatePorts(["publish4", "publish6"]);
   const isPrivate = "meta l4proto . th dport @private";
   const toHost = `${from} fib daddr type { local, broadcast, anycast, multicast } goto to_host`;
-  // Rules for ports that are published on one address. There is one map per protocol, because old nft
-  // versions require a map's key to have as many parts as its value.
-  const translateAt = ["tcp", "udp"].flatMap((protocol) => [
-    `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to ip daddr . th dport map @${protocol}4`,
-    `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to ip6 daddr . th dport map @${protocol}6`,
-  ]);
+  const translateAt = translateAddresses({ tcp: ["tcp4", "tcp6"], udp: ["udp4", "udp6"] });
   const chains = [
     ...chain("guard", "filter hook prerouting priority raw", [
       // `route_localnet` would let replicas reach the host's loopback services, so drop such packets. Replies
@@ -123,11 +134,15 @@ export function nodeTableRules(options: NftTableOptions): string {
     ),
     ...["chain private_client {", ...privateClientRules(from), "}"],
     ...["chain private_port {", ...translatePorts(["private4", "private6"]), "}"],
+    "chain published {",
+    onlyLocal,
+    ...translateAt,
+    ...translate.map((rule) => `meta l4proto . th dport != @local ${rule}`),
+    `${isPrivate} jump private_client`,
+    `${isPrivate} jump private_port`,
+    "}",
     ...chain("inbound", "nat hook prerouting priority dstnat", [
-      ...translateAt,
-      ...translate.map((rule) => `meta l4proto . th dport != @local ${rule}`),
-      `${isPrivate} fib daddr type local jump private_client`,
-      `${isPrivate} jump private_port`,
+      "jump published",
       ...toResolver(from, options.loopbackResolver),
     ]),
     // A resolver on a loopback address answers only local clients, so make replicas' queries appear to come
@@ -136,6 +151,7 @@ export function nodeTableRules(options: NftTableOptions): string {
       `${from} ct status dnat ip daddr 127.0.0.0/8 snat ip to 127.0.0.1`,
     ]),
     ...chain("own", "nat hook output priority -100", [
+      onlyLocal,
       ...translateAt,
       ...translate,
       `${isPrivate} jump private_port`,

@@ -18,7 +18,7 @@ import type { NodeId } from "../../../../model/ids.ts";
 import { replicaGateway } from "../../../../ports/fabric.ts";
 import { declareSets, privateClientRules } from "../access/access-rules.ts";
 import { uplink } from "../fabric-table.ts";
-import { translatePorts } from "../nft-table.ts";
+import { onlyLocal, translateAddresses, translatePorts } from "../nft-table.ts";
 /**
  * Maximum number of backends per service on one node. The slot number uses the lowest bits of the packet
  * mark, which nothing else uses at that point.
@@ -201,12 +201,7 @@ export function machineTable(options: MachineTableOptions): string {
   const ipv6 = nodeAddress(fleetPrefix, node, "machine");
   const translate = translatePorts(machineSets.port);
   const isPrivate = `meta l4proto . th dport @${machineSets.private}`;
-  // Rules for ports that are published on one address. There is one map per protocol, because old nft
-  // versions require a map's key to have as many parts as its value.
-  const translateAt = (["tcp", "udp"] as const).flatMap((protocol) => [
-    `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to ip daddr . th dport map @${machineSets.at[protocol][0]}`,
-    `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to ip6 daddr . th dport map @${machineSets.at[protocol][1]}`,
-  ]);
+  const translateAt = translateAddresses(machineSets.at);
   const toServices = [
     { to: `ip daddr ${range}`, loopback: "ip saddr 127.0.0.0/8", as: `ip to ${ipv4}` },
     {
@@ -237,11 +232,12 @@ export function machineTable(options: MachineTableOptions): string {
         name: "service_inbound",
         hook: hooks.inbound,
         rules: [
-          "fib daddr type local meta l4proto { tcp, udp } socket wildcard { 0, 1 } accept",
+          onlyLocal,
+          "meta l4proto { tcp, udp } socket wildcard { 0, 1 } accept",
           ...translateAt,
           `meta l4proto . th dport @${machineSets.local} accept`,
           ...translate,
-          `${isPrivate} fib daddr type local jump service_private_client`,
+          `${isPrivate} jump service_private_client`,
           `${isPrivate} jump service_private_port`,
         ],
       },
@@ -249,6 +245,7 @@ export function machineTable(options: MachineTableOptions): string {
         name: "service_own",
         hook: hooks.own,
         rules: [
+          onlyLocal,
           `meta l4proto . th dport @${machineSets.held} accept`,
           ...translateAt,
           ...translate,
