@@ -164,7 +164,7 @@ export function formatStatus(
   const warning = closedPortsWarning(view);
   const state = view.desired > 0 && view.running === 0 ? "completed" : formatHealthy(view.replicas);
   return [
-    ...(problems.every(isAboutVersions) && warning === undefined ? [state] : []),
+    ...(problems.every(leavesReplicasHealthy) && warning === undefined ? [state] : []),
     ...formatBriefProblems(view, problems, format),
     ...(warning === undefined ? [] : [formatReason(warning)]),
   ].join("; ");
@@ -178,11 +178,12 @@ function formatLoss(
   return `${formatReplica(subject, replica)} on ${nodeName} is lost${message === undefined ? "" : ` (${formatReason(message)})`}`;
 }
 
-/** Returns whether the problem concerns only the rollout, and leaves the running replicas healthy. */
-function isAboutVersions(problem: DeploymentProblem): boolean {
+/** Returns whether the problem concerns only the rollout or the clients of a port. */
+function leavesReplicasHealthy(problem: DeploymentProblem): boolean {
   return (
     problem.kind === "paused" ||
     problem.kind === "held" ||
+    (problem.kind === "reported" && problem.id === "kept-port") ||
     (problem.kind === "missing" && !problem.isStopped) ||
     (problem.kind === "version-failed" && problem.isTakenBack)
   );

@@ -200,6 +200,7 @@ describe("a port from before the upgrade", () => {
       (await fetch(`http://muster/${path}`, { unix: node.socketPath })).text();
     expect(await read("v1/deployments/default/old")).toContain('"troubles":[]');
     expect(await read("metrics")).toMatch(/^muster_deployment_well\{.*"old".*\} 1$/m);
+    expect(await succeeds("ps")).toContain("ok; problem: public since before the upgrade");
     expect(await succeeds("inspect old")).toContain("public since before the upgrade");
   });
 
