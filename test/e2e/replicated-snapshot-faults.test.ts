@@ -30,6 +30,8 @@ import { WrittenDatabase } from "./written-database.ts";
 const storageMiB = 384;
 /** This machine has no copy, and receives the commands. */
 const witness = "n3";
+/** A snapshot of the whole deployment is refused, because it would lack the bind mount with the notes. */
+const volume = "default/db/data";
 let fleet: Fleet;
 let lab: Lab;
 let database: WrittenDatabase;
@@ -41,7 +43,7 @@ function pathOn(machine: string, path: string): string {
 /** Takes a snapshot, checks that it is intact and has every earlier row, and removes it. */
 async function expectGoodSnapshot(): Promise<void> {
   const { rowCount } = database;
-  await fleet.text(witness, "volume", "snapshot", "db", "--name=good");
+  await fleet.text(witness, "volume", "snapshot", volume, "--name=good");
   const { id, nodeName } = defined(
     (await fleet.client(witness).snapshots.list({})).snapshots[0],
     "a snapshot",
@@ -57,7 +59,7 @@ async function expectGoodSnapshot(): Promise<void> {
 /** Stops a snapshot's cp, injects a fault, and returns the error of the command. */
 async function errorAfter({ primary }: Roles, inject: () => Promise<unknown>): Promise<string> {
   const agents = fleet.agentPids(primary);
-  const command = fleet.on(witness, "volume", "snapshot", "db");
+  const command = fleet.on(witness, "volume", "snapshot", volume);
   const isCopier = (pid: number): boolean =>
     argumentsOf(pid)?.[0] === "cp" && agents.includes(parentOf(pid) ?? 0);
   // The copy can be shorter than the pauses of `waitFor`.
@@ -98,7 +100,7 @@ describe.skipIf(!isLong || !canReplicate("snapshots of a replicated volume"))(
       const release = await buildRelease();
       fleet = await Fleet.up("rsnp", 3, { programs: { n1: release, n2: release }, flags: ["--lossy-disks"] });
       lab = labOf(fleet);
-      database = await WrittenDatabase.up(fleet, { megabytes: 100, pauseMs: 20 });
+      database = await WrittenDatabase.up(fleet, { megabytes: 100, pauseMs: 20, release });
       await database.apply({ copies: 2, storage: `${storageMiB}Mi`, place: { on: [`node!=${witness}`] } });
       await untilCurrent(fleet);
     });

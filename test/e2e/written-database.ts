@@ -5,6 +5,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, mustRun } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
 import { registryHost, type Fleet } from "./fleet.ts";
 
@@ -29,22 +30,30 @@ wait $!`;
 export class WrittenDatabase {
   readonly #fleet: Fleet;
   readonly #notes: string;
+  readonly #program: string;
 
-  private constructor(fleet: Fleet) {
+  private constructor(fleet: Fleet, program: string) {
+    this.#program = program;
     this.#fleet = fleet;
     this.#notes = join(fleet.directory, "notes");
   }
 
-  /** Starts the deployment `db` on n1. */
-  static async up(fleet: Fleet, options: { megabytes: number; pauseMs: number }): Promise<WrittenDatabase> {
-    const database = new WrittenDatabase(fleet);
+  /** Starts the deployment `db` on n1. With `release`, that binary applies the manifest, without a shared bind mount. */
+  static async up(
+    fleet: Fleet,
+    options: { megabytes: number; pauseMs: number; release?: string },
+  ): Promise<WrittenDatabase> {
+    const database = new WrittenDatabase(fleet, options.release ?? binaryPath);
     mkdirSync(database.#notes);
     writeFileSync(join(database.#notes, "rows"), "");
     const image = { programs: { sqlite3: "sqlite3" }, scripts: { serve }, settings: ["cmd=serve"] };
     await pushExampleImages(fleet, { "db:1": image });
     const manifest = join(fleet.directory, "db.json");
     const env = { PAGES: Math.ceil((options.megabytes * 1e6) / 4096), PAUSE_US: options.pauseMs * 1_000 };
-    const mounts = ["data:/data", { bind: database.#notes, target: "/notes", shared: true }];
+    const mounts = [
+      "data:/data",
+      { bind: database.#notes, target: "/notes", shared: options.release === undefined },
+    ];
     const place = { prefer: ["node=n1"] };
     writeFileSync(
       manifest,
@@ -58,7 +67,10 @@ export class WrittenDatabase {
   async apply(fields: Readonly<Record<string, unknown>>): Promise<void> {
     const manifest = join(this.#fleet.directory, "db.json");
     writeFileSync(manifest, JSON.stringify({ ...JSON.parse(readFileSync(manifest, "utf8")), ...fields }));
-    await this.#fleet.text("n1", "apply", "-f", manifest, "--wait", "--timeout=5m");
+    await mustRun(
+      [this.#program, "apply", "-f", manifest, "--wait", "--timeout=5m"],
+      this.#fleet.environment("n1"),
+    );
     await this.untilWritten();
   }
 
