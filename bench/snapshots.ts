@@ -53,16 +53,16 @@ async function measureSize(megabytes: number) {
     const run = (...args: readonly string[]) => measure(fleet, database, ["volume", ...args]);
     console.log(`${megabytes} MB`);
     const plain = {
-      "plain snapshot": await run("snapshot", "db", "--name=plain", "--within=1m"),
+      "plain snapshot": await run("snapshot", "default/db/data", "--name=plain", "--within=1m"),
       "plain move": await run("move", "db", "--to=n2"),
-      "plain restore": await run("restore", "db@plain"),
+      "plain restore": await run("restore", "default/db/data@plain"),
     };
     // A restore needs room for both versions of the data.
     await database.apply({ copies: 2, storage: `${Math.ceil(2.5 * megabytes) + 64}Mi` });
     await untilCurrent(fleet);
     const replicated = {
-      "replicated snapshot": await run("snapshot", "db", "--name=replicated"),
-      "replicated restore": await run("restore", "db@replicated"),
+      "replicated snapshot": await run("snapshot", "default/db/data", "--name=replicated"),
+      "replicated restore": await run("restore", "default/db/data@replicated"),
     };
     console.log(
       `  the restored database is intact: ${verdict((await database.check("n3")).integrity === "ok")}`,

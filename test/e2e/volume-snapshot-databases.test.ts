@@ -13,11 +13,14 @@ import { rounds } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { Bank } from "./bank.ts";
 import { mustRun } from "./binary.ts";
+import { databases } from "./database-image.ts";
 import { Fleet, retried } from "./fleet.ts";
 import { canReplicate, labOf, untilCurrent } from "./replicated-lab.ts";
 
 const count = Number(process.env["SNAPSHOTS"] ?? rounds(0, 3));
 const of = { namespace: "default", name: "db" };
+/** A snapshot of the whole deployment is refused, because it would lack the bind mount with the notes. */
+const volumes = `default/db/${databases.join()}`;
 const attemptsMax = 10;
 /** Copies $1 to $2. Large files and logs come last, in order and with pauses, as if the volume were larger. */
 const slowCopy = `cd "$1"; find . -type d | tar -c --no-recursion -T - | tar -xC "$2"
@@ -118,7 +121,7 @@ describe.skipIf(count === 0 || !canReplicate("snapshots of databases")).each(["p
         "full",
         target,
       );
-      const { code, errors } = await fleet.on(machine, "volume", "snapshot", "db");
+      const { code, errors } = await fleet.on(machine, "volume", "snapshot", volumes);
       await fleet.lab("exec", machine, "--", "umount", "--lazy", target);
       expect({ code, errors }).toEqual({ code: 1, errors: expect.stringMatching(/full|space/i) });
       await expectCorrectSnapshot();
@@ -137,7 +140,7 @@ describe.skipIf(count === 0 || !canReplicate("snapshots of databases")).each(["p
 
     test("a restore brings back all three databases", async () => {
       const earlier = bank.commits();
-      await fleet.text("n1", "volume", "snapshot", "db", "--name", "good", "--within", "1m");
+      await fleet.text("n1", "volume", "snapshot", volumes, "--name", "good", "--within", "1m");
       for (const name of earlier.keys())
         await fleet.text(
           "n1",
@@ -151,7 +154,7 @@ describe.skipIf(count === 0 || !canReplicate("snapshots of databases")).each(["p
           "echo 'DROP TABLE transfers;' | $0-sql",
           name,
         );
-      await fleet.text("n1", "volume", "restore", "db@good");
+      await fleet.text("n1", "volume", "restore", `${volumes}@good`);
       await waitFor(
         "db runs",
         async () => (await fleet.on("n1", "exec", "db", "-c", "sqlite", "--", "true")).code === 0,
