@@ -5,13 +5,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
 import type { NetworkView } from "../../src/model/network/network-views.ts";
+import { wireguardPrograms } from "../integration/machine-needs.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 import { buildRelease, missingRelease } from "./release-programs.ts";
 import { Requests } from "./requests.ts";
 
-const wireguard = ["wg", "wireguard-go"].filter((program) => Bun.which(program) === null);
+const wireguard = wireguardPrograms().filter((program) => Bun.which(program) === null);
 const missing = [...missingTools(), ...wireguard, (await missingRelease()) ?? []].flat();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 

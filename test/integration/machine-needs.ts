@@ -4,6 +4,7 @@
  */
 import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { hasKernelWireguard } from "../../src/adapters/fabrics/host/wireguard/preflight.ts";
 import { isLong } from "../rounds.ts";
 
 export const containerPrograms = ["runc", "conmon", "busybox"];
@@ -21,6 +22,11 @@ export function ociProgramsOfRun(): readonly string[] {
 }
 
 export const networkPrograms = ["ip", "nft", "nsenter", "busybox"];
+
+/** Returns the programs that encryption needs on this kernel. */
+export function wireguardPrograms(): readonly string[] {
+  return process.getuid?.() === 0 && hasKernelWireguard() ? ["wg"] : ["wg", "wireguard-go"];
+}
 
 /** Returns true for root if all programs are installed. Otherwise acts as `hasPrograms` does. */
 export function canRun(what: string, programs: readonly string[]): boolean {

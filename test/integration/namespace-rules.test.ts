@@ -10,7 +10,7 @@ import type { Endpoint } from "../../src/ports/fabric.ts";
 import type { OverlayService } from "../../src/ports/overlay.ts";
 import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
 import { waitFor } from "../wait-for.ts";
-import { canRun, networkPrograms } from "./machine-needs.ts";
+import { canRun, networkPrograms, wireguardPrograms } from "./machine-needs.ts";
 import { fleetPrefix, OverlayRig, type Caller } from "./overlay-rig.ts";
 import type { AllowedPorts } from "../../src/model/network/reach.ts";
 import type { Protocol } from "../../src/model/network/protocol.ts";
@@ -24,7 +24,7 @@ interface Party {
   readonly ports?: readonly PortSpec[];
 }
 
-const runsHere = canRun("rules between namespaces", [...networkPrograms, "wg", "wireguard-go"]);
+const runsHere = canRun("rules between namespaces", [...networkPrograms, ...wireguardPrograms()]);
 
 // WireGuard packets are routed by the marks of the packets inside them, so both modes are tested.
 describe.if(runsHere).each(["auto", "on"] as const)(

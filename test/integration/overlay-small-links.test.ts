@@ -7,7 +7,7 @@ import type { Endpoint } from "../../src/ports/fabric.ts";
 import type { OverlayPeer } from "../../src/ports/overlay.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
-import { canRun, networkPrograms } from "./machine-needs.ts";
+import { canRun, networkPrograms, wireguardPrograms } from "./machine-needs.ts";
 import { deployment, fleetPrefix, OverlayRig, serviceOf, type OverlayMachine } from "./overlay-rig.ts";
 import { ip, nft } from "./tunnel-rig.ts";
 
@@ -23,7 +23,7 @@ const dropFragments = `table inet line {
   }
 }`;
 
-describe.if(canRun("the overlay on small links", [...networkPrograms, "wg", "wireguard-go"]))(
+describe.if(canRun("the overlay on small links", [...networkPrograms, ...wireguardPrograms()]))(
   "the overlay on small links",
   () => {
     let rig: OverlayRig;

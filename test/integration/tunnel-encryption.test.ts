@@ -10,10 +10,10 @@ import { encryptionOffReason } from "../../src/model/network/encryption.ts";
 import type { OverlayPeer } from "../../src/ports/overlay.ts";
 import { rounds } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
-import { canRun, networkPrograms } from "./machine-needs.ts";
+import { canRun, networkPrograms, wireguardPrograms } from "./machine-needs.ts";
 import { deployment, inside, ip, makeTunnelRig, nft, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
 
-describe.if(canRun("WireGuard tunnel encryption", [...networkPrograms, "wg", "wireguard-go"]))(
+describe.if(canRun("WireGuard tunnel encryption", [...networkPrograms, ...wireguardPrograms()]))(
   "the WireGuard tunnel",
   () => {
     let rig: TunnelRig;

@@ -8,10 +8,10 @@ import { defined } from "../../src/model/assert.ts";
 import type { OverlayPeer, UdpEndpoint } from "../../src/ports/overlay.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
-import { canRun, networkPrograms } from "./machine-needs.ts";
+import { canRun, networkPrograms, wireguardPrograms } from "./machine-needs.ts";
 import { deployment, inside, ip, makeTunnelRig, nft, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
 
-describe.if(canRun("the tunnel through NAT", [...networkPrograms, "wg", "wireguard-go"]))(
+describe.if(canRun("the tunnel through NAT", [...networkPrograms, ...wireguardPrograms()]))(
   "the tunnel through NAT",
   () => {
     let rig: TunnelRig;
