@@ -239,6 +239,8 @@ export interface OverlayView {
 export interface PacketStep {
   readonly at: PacketPlace;
   readonly passes: boolean;
+  /** The TCP connection was refused, and did not time out. */
+  readonly isRefused?: true;
   /** A user-facing description of the finding. */
   readonly detail: string;
   /**

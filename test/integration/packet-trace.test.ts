@@ -83,6 +83,8 @@ describe.if(canRun("packet tracing", networkPrograms))("a packet trace", () => {
     // The service has two replicas, so some connections return to the sender.
     for (let round = 0; round < 12; round += 1) expect(await whole(8_080)).toEqual(["way"]);
     expect(await whole(8_081)).toEqual(["way: TCP connection: fd77::3 refused"]);
+    const unused = { part: "whole", from: sender, to, port: { number: 8_081, protocol: "tcp" } } as const;
+    expect(await near?.overlayCall("trace", unused)).toMatchObject([{ isRefused: true }]);
   });
 
   test("stops at a firewall between machines, and the receiver reports whether packets arrive", async () => {

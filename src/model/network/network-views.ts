@@ -223,6 +223,8 @@ export interface TraceStepView {
   readonly at: OpenEnum<PacketPlace | "agent">;
   readonly passes: boolean;
   readonly detail: string;
+  /** The TCP connection was refused, and did not time out. */
+  readonly isRefused?: true;
   /** The suggested fix if the packet does not pass. */
   readonly advice?: string;
   /** The commands that `advice` suggests, in structured form. */

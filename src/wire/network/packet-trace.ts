@@ -43,6 +43,7 @@ export const packetStepsSchema = v.array(
   v.object({
     at: openEnumSchema(packetPlaces),
     passes: v.boolean(),
+    isRefused: v.exactOptional(v.literal(true)),
     detail: messageSchema,
     advice: v.exactOptional(messageSchema),
     helps: v.exactOptional(helpsSchema),

@@ -193,6 +193,7 @@ export function traceViewOf(is: ViewRules): Checked<TraceView> {
               nodeName: text,
               at: is.word([...packetPlaces, "agent"]),
               passes: v.boolean(),
+              isRefused: v.exactOptional(v.literal(true)),
               detail: text,
               advice: v.exactOptional(text),
               helps: v.exactOptional(is.helps),

@@ -2,7 +2,8 @@ import { expect, test } from "bun:test";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { explainReach } from "./reach-steps.ts";
 
-const refused = { nodeName: "n1", at: "way", passes: false, detail: "refused" } as const;
+const silent = { nodeName: "n1", at: "way", passes: false, detail: "TCP connection" } as const;
+const refused = { ...silent, isRefused: true } as const;
 const port = { number: 9_100, protocol: "tcp" } as const;
 const template: ReplicaTemplate = {
   initContainers: [],
@@ -28,7 +29,6 @@ test("a refused connection to a machine names reach, or the missing listener if 
 });
 
 test("a connection to a machine that times out blames neither reach nor a missing listener", () => {
-  const silent = { ...refused, detail: "TCP connection: 192.0.2.1 timed out" };
   for (const sender of [web, side("open", { reach: ["machines"] })])
     expect(explainReach(silent, sender, undefined, port)).toBe(silent);
 });

@@ -24,7 +24,7 @@ export function explainReach(
   });
   if (receiver === undefined) {
     // The rules refuse a connection and never drop it, so they do not explain a timeout.
-    if (!step.detail.endsWith("refused") || networkMode === "internal") return step;
+    if (step.isRefused !== true || networkMode === "internal") return step;
     return sender === undefined || destinationsOf(sender.spec.template).includes("machines")
       ? { ...step, advice: `nothing listens on port ${port.number} at that address: check the port number` }
       : stop(

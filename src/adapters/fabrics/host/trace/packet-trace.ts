@@ -237,11 +237,11 @@ export class PacketTrace {
     const within = <T>(open: () => T): T =>
       from === undefined ? open() : kernel.namespaces.within(from.networkNamespace, open);
     const source = { clock, within };
-    const { passes, detail } =
+    const arrival =
       port?.protocol === "tcp"
         ? await connectionTo(source, to, port.number, path?.address)
         : await echoFrom(source, to);
-    return { at: "way", passes, detail, ...(passes ? {} : { advice: dropped }) };
+    return { at: "way", ...arrival, ...(arrival.passes ? {} : { advice: dropped }) };
   }
 }
 
@@ -253,10 +253,7 @@ function formatNatPath({ nat, relay }: OverlayPath): string {
   return `the outbound-only machine (${path})`;
 }
 
-interface Arrival {
-  readonly passes: boolean;
-  readonly detail: string;
-}
+type Arrival = Pick<PacketStep, "passes" | "isRefused" | "detail">;
 
 async function echoFrom(source: PacketSource, { ipv6 }: PacketTarget): Promise<Arrival> {
   const roundTripMs = await ping(source, ipv6);
@@ -279,12 +276,17 @@ async function connectionTo(
     tries.map(async ({ name, address }) => {
       const result = await tryConnection(source, address, port);
       if (typeof result === "number")
-        return { isTaken: true, text: `${name} accepted in ${inMilliseconds(result)}` };
-      return { isTaken: false, text: `${name} ${result === "silent" ? "timed out" : result}` };
+        return { result, text: `${name} accepted in ${inMilliseconds(result)}` };
+      return { result, text: `${name} ${result === "silent" ? "timed out" : result}` };
     }),
   );
-  const passes = results.some(({ isTaken }) => isTaken);
-  return { passes, detail: `TCP connection: ${results.map(({ text }) => text).join(", ")}` };
+  const passes = results.some(({ result }) => typeof result === "number");
+  const isRefused = results.every(({ result }) => result === "refused");
+  return {
+    passes,
+    ...(isRefused && { isRefused }),
+    detail: `TCP connection: ${results.map(({ text }) => text).join(", ")}`,
+  };
 }
 
 function hexOf(ipv6: string): string {
