@@ -227,6 +227,6 @@ describe.skipIf(!canRun("routing guard", networkPrograms))("the routing guard", 
     await expectClosed([neighbour, office], [neighbour, container]);
     await run("nft", "flush ruleset");
     await attach();
-    expect(await dropped()).toBe(0);
+    await expectClosed([neighbour, office]);
   });
 });
