@@ -13,11 +13,14 @@ export const protocolHeader: HeaderDoc = {
     "The client's newest protocol version. From 7 on, a deployment that is read has its empty `reach`. With 6, a change between a public and a private port is refused. Agents of the previous release require the header for changes of Kubernetes workloads and claims.",
 };
 
-/** A client of protocol 6 would include `reach: []` in its hashes, and take every deployment for changed. */
+/**
+ * A client of protocol 6 would include `reach: []` in its hashes, and take every deployment for changed. Such a client
+ * copies `emptyReach` into its backups, which would otherwise restore the template with all destinations.
+ */
 export function viewFor(headers: Headers, view: DeploymentView): DeploymentView {
-  return Number(headers.get(protocolHeader.name)) >= 7
-    ? view
-    : { ...view, spec: withoutEmptyReach(view.spec) };
+  if (Number(headers.get(protocolHeader.name)) >= 7 || view.spec.template.reach?.length !== 0) return view;
+  const spec = { ...withoutEmptyReach(view.spec), emptyReach: true };
+  return { ...view, spec };
 }
 
 /**

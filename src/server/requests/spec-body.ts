@@ -167,7 +167,10 @@ export const storedSpecSchema = v.pipe(
         ),
       ),
     ),
-  } satisfies FieldsOf<DeploymentSpec>),
+    emptyReach: v.exactOptional(
+      v.pipe(v.literal(true), v.description("Stands for an empty `template.reach` before protocol 7.")),
+    ),
+  } satisfies FieldsOf<DeploymentSpec & { readonly emptyReach?: true }>),
   v.check((spec) => specBytesOf(spec) <= specBytesMax, `the spec is larger than ${specBytesMax / 1024} KiB`),
   v.rawCheck(({ dataset, addIssue }) => {
     const conflict = dataset.typed ? orderConflict(dataset.value, dataset.value.template) : undefined;
@@ -189,9 +192,10 @@ export const storedSpecSchema = v.pipe(
     if (warm !== undefined) addIssue({ message: `template.warm ${warm}` });
     for (const message of dataset.typed ? copiesValidationErrors(dataset.value) : []) addIssue({ message });
   }),
-  v.transform(({ private: isPrivate, update = {}, guarantee, ...spec }) =>
+  v.transform(({ private: isPrivate, update = {}, guarantee, emptyReach, ...spec }) =>
     canonicalSpec({
       ...spec,
+      ...(emptyReach && { template: { reach: [], ...spec.template } }),
       ...(isPrivate === true ? { private: isPrivate } : {}),
       ...canonicalUpdate(update),
       ...canonicalGuarantee(guarantee),

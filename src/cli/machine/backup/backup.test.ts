@@ -7,7 +7,7 @@ import { waitFor } from "../../../../test/wait-for.ts";
 import { bytesOfContent } from "../../../model/container/file-content.ts";
 import { createFleet } from "../../../node/identity/bootstrap-fleet.ts";
 import { saveIdentity, type Identity } from "../../../node/identity/identity.ts";
-import { readBackup } from "../../../backup/backup-file.ts";
+import { readBackup, writeBackup } from "../../../backup/backup-file.ts";
 import { RestoredFleet } from "../../../backup/restored-fleet.ts";
 import { readRestored } from "../../../node/identity/pending-restore.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
@@ -103,6 +103,18 @@ test("a restore keeps a private port private, and the port and the reach of a 0.
   };
   expect(await restored(saved.spec)).toEqual(["private", []]);
   expect(await restored(withoutEmptyReach(spec))).toEqual(["kept", ["machines", "metadata"]]);
+});
+
+test("a backup by a client of 0.5.0, which sends no protocol header, restores a closed deployment closed", async () => {
+  await node.muster("run web");
+  await backup(file);
+  const url = "http://muster/v1/deployments/default/web";
+  const { spec } = (await (await fetch(url, { unix: node.socketPath })).json()) as { spec: DeploymentSpec };
+  const content = readBackup(readFileSync(file), file, undefined);
+  const written = writeBackup({ ...content, deployments: [{ epoch: 1, spec }] }, undefined, 0);
+  expect(readBackup(written, file, undefined).deployments[0]?.spec).toEqual(content.deployments[0]?.spec);
+  const put = await fetch(url, { unix: node.socketPath, method: "PUT", body: JSON.stringify(spec) });
+  expect(await put.json()).toMatchObject({ changed: false });
 });
 
 test("the backup omits a claim's pending deletion, which could delete newer data", async () => {
