@@ -306,6 +306,28 @@ test("an update that waits for a task closes a port at once, and opens none earl
   expect(await clientsOf("held")).toEqual({ "6301/tcp": "private", "6302/tcp": "private" });
 });
 
+test("plan and apply name the silent machines on which a closed port stays public", async () => {
+  await apply(manifest("half", '"0.0.0.0:6351:1", "6352:2"'));
+  const self = defined((await node.agent.fleet.nodes())[0], "the node");
+  const others = [
+    { name: "cut", status: "dead" },
+    { name: "killed", status: "suspect" },
+    { name: "gone", status: "left" },
+  ] as const;
+  const spy = spyOn(node.agent.fleet, "nodes").mockImplementation(
+    () => [self, ...others.map((one) => ({ ...self, ...one }))] as never,
+  );
+  try {
+    const closed = manifest("half", '"private:6351:1", "6352:2"');
+    const text = "port 6351/tcp stays public on cut, killed until the fleet reaches the agent there";
+    expect(await succeeds("plan -f -", closed)).toContain(text);
+    expect(await apply(closed)).toContain(text);
+    expect(await apply(manifest("half", '"0.0.0.0:6351:1", "6352:2"'))).not.toContain("stays public");
+  } finally {
+    spy.mockRestore();
+  }
+});
+
 test("an editor may open an ordinary port, but not a privileged one", async () => {
   await apply(manifest("mail", '"25:25", "6401:1"'));
   const { spec } = await view("mail");

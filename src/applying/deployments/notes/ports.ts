@@ -13,6 +13,7 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Note } from "../../note.ts";
 import { allPortsOf } from "../../../model/network/published-aliases.ts";
 import {
+  exposureChanges,
   exposureKey,
   exposuresOf,
   hasPrivatePort,
@@ -27,6 +28,8 @@ import {
 } from "../../../model/network/port-advice.ts";
 import { formatClients } from "../../../format/published-ports.ts";
 import { machinesBehind } from "../../../client/earlier-release.ts";
+import { ignoreRefusal } from "../../../model/problems/problem.ts";
+import { shortList } from "../../../model/short-list.ts";
 
 type ExposureNote = Extract<Note, { kind: "exposure" }>;
 type Publisher = Pick<DeploymentSpec, "namespace" | "name" | "template">;
@@ -63,13 +66,23 @@ export async function exposureNotes(
 ): Promise<(spec: DeploymentSpec) => readonly ExposureNote[]> {
   const behind = specs.some(isPublished) ? await machinesBehind(client) : [];
   const current = views.map(({ spec }) => spec);
+  const beforeOf = (spec: DeploymentSpec) =>
+    current.find((one) => deploymentName(one) === deploymentName(spec));
+  const isClosing = specs.some((spec) => closingPorts(spec, beforeOf(spec)).length > 0);
+  const silent = ((isClosing ? await client.nodes().catch(ignoreRefusal) : undefined) ?? []).flatMap(
+    ({ name, status }) => (status === "suspect" || status === "dead" ? name : []),
+  );
   return (spec) => {
-    const name = deploymentName(spec);
-    const inFile = services?.includes(name) === true ? "compose" : "manifest";
+    const inFile = services?.includes(deploymentName(spec)) === true ? "compose" : "manifest";
     const notation = spec.template.document === undefined ? (services ? inFile : "flag") : "kubernetes";
-    const before = current.find((one) => deploymentName(one) === name);
-    return clientNotes(withKeptPorts(spec, current), before, notation, behind);
+    return clientNotes(withKeptPorts(spec, current), beforeOf(spec), notation, { behind, silent });
   };
+}
+
+/** Returns the names of the ports that the spec turns private. */
+function closingPorts(spec: DeploymentSpec, before: DeploymentSpec | undefined): readonly string[] {
+  const changes = before === undefined ? [] : exposureChanges(before, withExposure(spec, before));
+  return changes.flatMap(({ key, to }) => (to === "private" ? key : []));
 }
 
 /** Says which ports are public and private, and how to open each new port that is private by default. */
@@ -77,7 +90,7 @@ function clientNotes(
   spec: DeploymentSpec,
   before: DeploymentSpec | undefined,
   notation: Notation,
-  behind: readonly string[],
+  { behind, silent }: Readonly<Record<"behind" | "silent", readonly string[]>>,
 ): readonly ExposureNote[] {
   const ports = allPortsOf(spec).filter(({ published, local }) => published !== undefined && local !== true);
   if (ports.length === 0) return [];
@@ -106,6 +119,11 @@ function clientNotes(
     );
   if (behind.length > 0 && hasPrivatePort(withExposure(spec, undefined)))
     parts.push(`no port is private while an earlier release runs on ${behind.join(", ")}`);
+  const closing = shortList(closingPorts(spec, before), 5);
+  if (closing !== "" && silent.length > 0)
+    parts.push(
+      `port ${closing} stays public on ${shortList(silent, 5)} until the fleet reaches the agent there`,
+    );
   return [{ kind: "exposure", reason: parts.join("; ") }];
 }
 
