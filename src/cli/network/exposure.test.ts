@@ -63,6 +63,13 @@ describe("a new port", () => {
     );
   });
 
+  test("of a one-off run has the text that opens it", async () => {
+    const { errors } = await node.muster("run --rm -p 5500:1 --entrypoint exit web -- 0");
+    expect(errors).toContain(
+      "private port 5500; to admit clients from the Internet, write -p 0.0.0.0:5500:1",
+    );
+  });
+
   test("keeps each statement through an export", async () => {
     const ports =
       '"private:80:80", "[::]:auto:81", {container: 82, published: 8082, direct: true, public: true}';

@@ -69,6 +69,8 @@ export function registerRun(program: Program, context: CliContext): void {
           const client = connect(flags, context);
           await refuseUnfinishedData(client, [run.spec]);
           for (const text of await ownVolumeNotes(client, run.spec)) await note(text);
+          for (const { reason } of (await exposureNotes(client, [run.spec], []))(run.spec))
+            await note(reason);
           context.exitCode = await runOneOff(client, context, { ...run, timeoutMs });
         }
       } catch (error) {
