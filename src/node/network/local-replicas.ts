@@ -87,6 +87,10 @@ export class OwnReplicas {
     return this.#of(deployment).some((one) => one.isReady && one.terms.replica === replica);
   }
 
+  readyAddresses(deployment: DeploymentId): readonly (string | undefined)[] {
+    return this.#of(deployment).flatMap(({ isReady, ipv4 }) => (isReady ? [ipv4] : []));
+  }
+
   /** Returns whether the deployment has a ready replica here and runs one replica on every node. */
   isEverywhere(deployment: DeploymentId): boolean {
     return this.#of(deployment).some((one) => one.isEverywhere);

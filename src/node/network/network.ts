@@ -166,6 +166,7 @@ export class Network {
         isLossy: (node) => ports.membership.packetLoss.verdict.avoided.has(node),
         blockOf,
         isReadyHere: (deployment, replica) => this.#replicas.isReady(deployment, replica),
+        readyAddresses: (deployment) => this.#replicas.readyAddresses(deployment),
         isEverywhere: (deployment) => this.#replicas.isEverywhere(deployment),
       },
       { self: id, fleetPrefix },
@@ -421,7 +422,7 @@ export class Network {
     // stays in effect.
     if (endpoints === undefined && !isFresh) return Promise.resolve();
     this.#reach.update(followed);
-    this.#services.set(deployment, endpoints);
+    this.#services.set(deployment, endpoints, isFresh);
     this.#publish(deployment);
     const applied = this.#passes.changed();
     return this.tunnels?.open(holdersOf(endpoints)).then(() => applied) ?? applied;

@@ -30,6 +30,7 @@ export interface ServiceTablePorts extends LostBackendsPorts {
   readonly blockOf: (node: NodeId) => number | undefined;
   /** Returns whether a local replica that its cohort reports as ready is still ready. */
   readonly isReadyHere: (deployment: DeploymentId, replica: number) => boolean;
+  readonly readyAddresses: (deployment: DeploymentId) => readonly (string | undefined)[];
   /** Returns whether the deployment has a ready local replica and runs one replica on every node. */
   readonly isEverywhere: (deployment: DeploymentId) => boolean;
 }
@@ -42,6 +43,8 @@ export class ServiceTable {
   readonly #fleetPrefix: string;
   readonly #lost: LostBackends;
   readonly #known = new Map<DeploymentId, DeploymentEndpoints>();
+  /** Deployments whose endpoints have come from a leader in this agent run. */
+  readonly #confirmed = new Set<DeploymentId>();
   readonly #synced = new Map<DeploymentId, SyncedService>();
   /**
    * Deployments with a replica whose IPv4 address is outside the block of the replica's node. The block's
@@ -70,7 +73,9 @@ export class ServiceTable {
    * Sets a deployment's endpoints. Undefined means that the deployment was deleted, or that this node no
    * longer subscribes to its endpoints.
    */
-  set(deployment: DeploymentId, endpoints: DeploymentEndpoints | undefined): void {
+  set(deployment: DeploymentId, endpoints: DeploymentEndpoints | undefined, isFresh = true): void {
+    if (endpoints === undefined) this.#confirmed.delete(deployment);
+    else if (isFresh) this.#confirmed.add(deployment);
     this.#lost.endpointsChanged(this.#known.get(deployment), endpoints);
     if (endpoints === undefined) this.#known.delete(deployment);
     else this.#known.set(deployment, endpoints);
@@ -163,7 +168,10 @@ export class ServiceTable {
   #serviceOf(endpoints: DeploymentEndpoints): OverlayService {
     const { deployment, namespace, name, replicas, allow, allowPorts, draining = [] } = endpoints;
     this.#outsideBlock.delete(deployment);
-    const ports = this.#ports.published.portsOf(endpoints);
+    // A reboot changes the replicas' IPv4 addresses. Until a leader lists them, the ports go to the local replica.
+    const isUnlisted = (ipv4?: string) => !replicas.some(({ network }) => network?.ipv4 === ipv4);
+    const own = this.#confirmed.has(deployment) ? [] : this.#ports.readyAddresses(deployment);
+    const ports = own.some(isUnlisted) ? [] : this.#ports.published.portsOf(endpoints);
     const backends = this.#withinReach(replicas.flatMap((one) => this.#replicaOf(deployment, one) ?? []));
     const clientsWait = this.#ports.clientWaits.update(endpoints, backends.length);
     return {
