@@ -83,12 +83,8 @@ export class OwnReplicas {
     });
   }
 
-  isReady(deployment: DeploymentId, replica: number): boolean {
-    return this.#of(deployment).some((one) => one.isReady && one.terms.replica === replica);
-  }
-
-  readyAddresses(deployment: DeploymentId): readonly (string | undefined)[] {
-    return this.#of(deployment).flatMap(({ isReady, ipv4 }) => (isReady ? [ipv4] : []));
+  findReady(deployment: DeploymentId, replica: number): { readonly ipv4: string | undefined } | undefined {
+    return this.#of(deployment).find((one) => one.isReady && one.terms.replica === replica);
   }
 
   /** Returns whether the deployment has a ready replica here and runs one replica on every node. */
@@ -129,7 +125,9 @@ export class OwnReplicas {
       if (!gone.delete(replica)) resized.add(terms.deployment);
       const isReady = report.phase === "running" && report.ready;
       const everywhere = isReady && isEverywhere(cohort.place);
-      if (isReady !== replica.isReady || everywhere !== replica.isEverywhere) changed.add(terms.deployment);
+      const hasMoved = isReady && report.network?.ipv4 !== replica.ipv4;
+      if (isReady !== replica.isReady || everywhere !== replica.isEverywhere || hasMoved)
+        changed.add(terms.deployment);
       replica.ipv4 = report.network?.ipv4;
       replica.isReady = isReady;
       replica.isEverywhere = everywhere;

@@ -165,8 +165,7 @@ export class Network {
         isCutOff: (node) => this.isCutOff(node),
         isLossy: (node) => ports.membership.packetLoss.verdict.avoided.has(node),
         blockOf,
-        isReadyHere: (deployment, replica) => this.#replicas.isReady(deployment, replica),
-        readyAddresses: (deployment) => this.#replicas.readyAddresses(deployment),
+        readyHere: (deployment, replica) => this.#replicas.findReady(deployment, replica),
         isEverywhere: (deployment) => this.#replicas.isEverywhere(deployment),
       },
       { self: id, fleetPrefix },
@@ -422,7 +421,7 @@ export class Network {
     // stays in effect.
     if (endpoints === undefined && !isFresh) return Promise.resolve();
     this.#reach.update(followed);
-    this.#services.set(deployment, endpoints, isFresh);
+    this.#services.set(deployment, endpoints);
     this.#publish(deployment);
     const applied = this.#passes.changed();
     return this.tunnels?.open(holdersOf(endpoints)).then(() => applied) ?? applied;

@@ -57,8 +57,8 @@ function table() {
       isLossy: (node) => lossy.has(node),
       isCutOff: (node) => cutOff.has(node),
       blockOf: (node) => blocks.get(node),
-      isReadyHere: (_deployment, replica) => ready.has(replica),
-      readyAddresses: () => [...ready].map((replica) => replicaAt(replica, self).network?.ipv4),
+      readyHere: (_deployment, replica) =>
+        ready.has(replica) ? replicaAt(replica, self).network : undefined,
       isEverywhere: (id) => everywhere.has(id),
     },
     { self, fleetPrefix: "fd000001" },
@@ -95,20 +95,11 @@ test("a lossy node's replica drains, unless no other replica is reachable", asyn
   expect([replicas(), told.at(-1)?.draining]).toEqual([[2], undefined]);
 });
 
-test("stale endpoints from before a reboot leave the published ports to the local replica", async () => {
-  const ports = [{ container: 80, published: 8080, protocol: "tcp" }] as const;
-  const portsAfter = async (...updates: readonly (readonly [ReplicaEndpoint, boolean])[]) => {
-    const { services, told } = table();
-    for (const [replica, isFresh] of updates)
-      services.set(deployment, { ...endpointsOf(replica), ports }, isFresh);
-    await services.sync();
-    return told.at(-1)?.ports;
-  };
-  const former = { ...replicaAt(0, self), network: { ipv4: "10.208.0.99" } };
-  expect(await portsAfter([former, false])).toEqual([]);
-  expect(await portsAfter([former, false], [replicaAt(1, near), false])).toEqual([]);
-  expect(await portsAfter([replicaAt(0, self), false])).toEqual(ports);
-  expect(await portsAfter([former, false], [former, true], [former, false])).toEqual(ports);
+test("a local replica has its current address, even if the endpoints are from before a reboot", async () => {
+  const { services, told } = table();
+  services.set(deployment, endpointsOf({ ...replicaAt(0, self), network: { ipv4: "10.208.0.99" } }));
+  await services.sync();
+  expect(told.at(-1)?.replicas).toMatchObject([{ replica: 0, ...replicaAt(0, self).network }]);
 });
 
 test("replicas are omitted if their node is unreachable or not in the overlay", async () => {

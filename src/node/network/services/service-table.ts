@@ -12,6 +12,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Overlay, OverlayReplica, OverlayService, ServicePlace } from "../../../ports/overlay.ts";
 import type { ClientWaits } from "../../endpoints/client-waits.ts";
 import { isInBlock } from "../blocks/address-blocks.ts";
+import type { OwnReplicas } from "../local-replicas.ts";
 import type { PortTable } from "./port-table.ts";
 import type { AliasTable } from "./alias-table.ts";
 import { LostBackends, type LostBackendsPorts } from "./lost-backends.ts";
@@ -28,9 +29,8 @@ export interface ServiceTablePorts extends LostBackendsPorts {
   readonly isLossy: (node: NodeId) => boolean;
   /** Returns a node's block, or undefined if it has none. */
   readonly blockOf: (node: NodeId) => number | undefined;
-  /** Returns whether a local replica that its cohort reports as ready is still ready. */
-  readonly isReadyHere: (deployment: DeploymentId, replica: number) => boolean;
-  readonly readyAddresses: (deployment: DeploymentId) => readonly (string | undefined)[];
+  /** Returns a local replica if it is ready. Its cohort's report may be older, even from before a reboot. */
+  readonly readyHere: OwnReplicas["findReady"];
   /** Returns whether the deployment has a ready local replica and runs one replica on every node. */
   readonly isEverywhere: (deployment: DeploymentId) => boolean;
 }
@@ -43,8 +43,6 @@ export class ServiceTable {
   readonly #fleetPrefix: string;
   readonly #lost: LostBackends;
   readonly #known = new Map<DeploymentId, DeploymentEndpoints>();
-  /** Deployments whose endpoints have come from a leader in this agent run. */
-  readonly #confirmed = new Set<DeploymentId>();
   readonly #synced = new Map<DeploymentId, SyncedService>();
   /**
    * Deployments with a replica whose IPv4 address is outside the block of the replica's node. The block's
@@ -73,9 +71,7 @@ export class ServiceTable {
    * Sets a deployment's endpoints. Undefined means that the deployment was deleted, or that this node no
    * longer subscribes to its endpoints.
    */
-  set(deployment: DeploymentId, endpoints: DeploymentEndpoints | undefined, isFresh = true): void {
-    if (endpoints === undefined) this.#confirmed.delete(deployment);
-    else if (isFresh) this.#confirmed.add(deployment);
+  set(deployment: DeploymentId, endpoints: DeploymentEndpoints | undefined): void {
     this.#lost.endpointsChanged(this.#known.get(deployment), endpoints);
     if (endpoints === undefined) this.#known.delete(deployment);
     else this.#known.set(deployment, endpoints);
@@ -168,10 +164,7 @@ export class ServiceTable {
   #serviceOf(endpoints: DeploymentEndpoints): OverlayService {
     const { deployment, namespace, name, replicas, allow, allowPorts, draining = [] } = endpoints;
     this.#outsideBlock.delete(deployment);
-    // A reboot changes the replicas' IPv4 addresses. Until a leader lists them, the ports go to the local replica.
-    const isUnlisted = (ipv4?: string) => !replicas.some(({ network }) => network?.ipv4 === ipv4);
-    const own = this.#confirmed.has(deployment) ? [] : this.#ports.readyAddresses(deployment);
-    const ports = own.some(isUnlisted) ? [] : this.#ports.published.portsOf(endpoints);
+    const ports = this.#ports.published.portsOf(endpoints);
     const backends = this.#withinReach(replicas.flatMap((one) => this.#replicaOf(deployment, one) ?? []));
     const clientsWait = this.#ports.clientWaits.update(endpoints, backends.length);
     return {
@@ -192,9 +185,9 @@ export class ServiceTable {
   /** Returns the unready replicas on live nodes, including local ones that the cohort still reports as ready. */
   #unreadyOf({ deployment, replicas, unready }: DeploymentEndpoints): readonly OverlayReplica[] | undefined {
     if (unready === undefined) return undefined;
-    const { isReached, isReadyHere } = this.#ports;
+    const { isReached, readyHere } = this.#ports;
     const local = replicas.filter(
-      ({ node, replica }) => node === this.#self && !isReadyHere(deployment, replica),
+      ({ node, replica }) => node === this.#self && readyHere(deployment, replica) === undefined,
     );
     return [...unready, ...local]
       .filter(({ node }) => isReached(node))
@@ -228,18 +221,19 @@ export class ServiceTable {
     deployment: DeploymentId,
     { replica, node, network }: ReplicaEndpoint,
   ): OverlayReplica | undefined {
-    const { isReached, isReadyHere, blockOf: blockOfNode } = this.#ports;
-    if (network === undefined || !isReached(node)) return undefined;
-    if (node === this.#self && !isReadyHere(deployment, replica)) return undefined;
-    if (!isInBlock(network.ipv4, blockOfNode(node))) {
+    const { isReached, readyHere, blockOf: blockOfNode } = this.#ports;
+    const latest = node === this.#self ? readyHere(deployment, replica) : network;
+    if (network === undefined || latest === undefined || !isReached(node)) return undefined;
+    const { ipv4 = network.ipv4 } = latest;
+    if (!isInBlock(ipv4, blockOfNode(node))) {
       this.#outsideBlock.add(deployment);
-      if (this.#isReassigned(network.ipv4)) return undefined;
+      if (this.#isReassigned(ipv4)) return undefined;
     }
     return {
       replica,
       node,
       ipv6: replicaAddress(this.#fleetPrefix, deployment, replica),
-      ipv4: network.ipv4,
+      ipv4,
       ...(this.#ports.isLossy(node) && { isLossy: true }),
     };
   }
