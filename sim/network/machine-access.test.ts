@@ -20,14 +20,18 @@ const ports: readonly PortSpec[] = [
 const allPublic = { "8080/tcp": "public", "9100/tcp": "public", "auto:82/tcp": "public" } as const;
 
 const hostOf = ({ address }: SimulatedNode): string => address.replace(/:\d+$/, "");
-const openOn = ({ network }: SimulatedNode): readonly string[] =>
-  network.access?.openPorts.map(formatHostPort) ?? [];
+const openOn = ({ network }: SimulatedNode, isDns = false): readonly string[] =>
+  network.access?.openPorts.filter(({ port }) => (port === 53) === isDns).map(formatHostPort) ?? [];
 const privateOn = ({ network }: SimulatedNode): readonly number[] =>
   [...network.privatePorts.values()].flat().map(({ container }) => container);
 
-async function declare(world: World, exposure: NonNullable<DeploymentSpec["exposure"]>): Promise<void> {
+async function declare(
+  world: World,
+  exposure: NonNullable<DeploymentSpec["exposure"]>,
+  own = ports,
+): Promise<void> {
   const shop = templateOf("shop", 0);
-  const template = { ...shop, containers: shop.containers.map((one) => ({ ...one, ports })) };
+  const template = { ...shop, containers: shop.containers.map((one) => ({ ...one, ports: own })) };
   const spec = {
     namespace: "default",
     name: "shop",
@@ -84,7 +88,7 @@ test("every port follows a change of its clients without a new replica, and afte
     const running = world.running().map(({ container }) => container);
     await declare(world, {});
     expect(world.running().map(({ container }) => container)).toEqual(running);
-    expect(world.nodes.flatMap(openOn)).toEqual([]);
+    expect(world.nodes.flatMap((node) => openOn(node))).toEqual([]);
     expect(privateOn(holder)).toEqual([80, 81, 82]);
     for (const { routes } of world.nodes)
       expect([...routes.services.values()].flatMap((one) => one.ports)).toMatchObject([{ isPrivate: true }]);
@@ -101,6 +105,38 @@ test("every port follows a change of its clients without a new replica, and afte
     await world.close();
   }
 });
+
+test.each([
+  ["a load-balanced port", {}, {}, false],
+  ["a direct port", { direct: true }, {}, true],
+  ["a port in a fleet with partial views", {}, { viewSize: 8 }, true],
+] as const)(
+  "port 53 is closed to replicas where it is private, as %s",
+  async (_name, form, view, isLocal) => {
+    const world = new World({
+      seed: 1,
+      nodes: 3,
+      link: lanLink,
+      runtimeFailures: 0,
+      log: logDefaults,
+      ...view,
+    });
+    try {
+      await world.boot();
+      const [holder, other] = [world.node(1), world.node(2)];
+      const reaches = (from: SimulatedNode, to: SimulatedNode, protocol = "udp"): boolean =>
+        openOn(from, true).some((port) => [`53/${protocol}`, `${hostOf(to)}:53/${protocol}`].includes(port));
+      const dns = [{ container: 53, published: 53, protocol: "udp", ...form }] as const;
+      await declare(world, {}, dns);
+      expect([reaches(holder, holder), reaches(other, holder)]).toEqual([false, false]);
+      expect([reaches(other, other), reaches(holder, holder, "tcp")]).toEqual([isLocal, true]);
+      await declare(world, { "53/udp": "public" }, dns);
+      expect([reaches(holder, holder), reaches(other, holder)]).toEqual([true, !("viewSize" in view)]);
+    } finally {
+      await world.close();
+    }
+  },
+);
 
 test("a port closes on a node whose agent missed the change", async () => {
   const world = new World({ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });

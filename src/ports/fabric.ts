@@ -49,7 +49,7 @@ export interface EndpointSpec extends EndpointAccess {
 export interface FleetAccess {
   /** The addresses of the fleet's machines. They are private clients, and closed to endpoints without `machines`. */
   readonly machines: readonly string[];
-  /** The ports of machines that every endpoint may connect to, besides DNS. */
+  /** The ports of machines that every endpoint may connect to: public ports, and DNS. */
   readonly openPorts: readonly HostPort[];
 }
 

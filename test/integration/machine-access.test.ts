@@ -138,6 +138,7 @@ describe.if(runsHere)("access to one machine", () => {
     await rig.fabric.setAccess({
       machines: [...machine.private, ...neighbour.private],
       openPorts: (["tcp", "udp"] as const).flatMap((protocol) => [
+        { port: 53, protocol },
         { port: 8_080, protocol },
         ...neighbour.private.map((address) => ({ port: 9_200, protocol, address })),
       ]),
@@ -171,6 +172,19 @@ describe.if(runsHere)("access to one machine", () => {
     expect(await verdict(await namespaceOf(3, { reach: [] }), machine.public, 9_100)).toBe("refused");
     await run("nft", "flush", "ruleset");
     expect(await verdict(closed, machine.private, 9_100)).toBe("refused");
+  });
+
+  test("a replica without reach is refused at a private port 53 of its own and of another machine", async () => {
+    const ports = published.map((port) => ({ ...port, published: 53 }));
+    await rig.fabric.setAccess({ machines: [...machine.private, ...neighbour.private], openPorts: [] });
+    await rig.fabric.setPrivatePorts(new Map([[addressOf(0), ports]]));
+    await serve(rig.fabric, ports);
+    await parties.serve(outside, 53, "host");
+    const closed = (await rig.fabric.attach(specOf(1, { reach: [] }))).networkNamespace;
+    for (const hosts of [machine.private, machine.public, neighbour.private])
+      expect(await verdict(closed, hosts, 53)).toBe("refused");
+    expect(await verdict(closed, neighbour.public, 53)).toBe("open");
+    expect(await verdict(outside, machine.private, 53)).toBe("open");
   });
 });
 

@@ -8,7 +8,7 @@ import { machineHosts } from "../../model/fleet/websocket-address.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { machineIpv4, nodeAddress, replicaAddress } from "../../model/network/address.ts";
 import { exposureKey, isOnEveryAddress, webPorts } from "../../model/network/exposure.ts";
-import { isChosenFor, type HostPort } from "../../model/network/host-port.ts";
+import { isChosenFor, placeOf, portsConflict, type HostPort } from "../../model/network/host-port.ts";
 import { claimedPlaces } from "../../model/network/port-claims.ts";
 import { protocols } from "../../model/network/protocol.ts";
 import { replicaGateway, type FleetAccess } from "../../ports/fabric.ts";
@@ -31,6 +31,7 @@ interface Inputs {
   readonly openings: Openings;
   /** The public ports of local replicas. */
   readonly ownPorts: readonly HostPort[];
+  readonly ownPrivate: readonly HostPort[];
 }
 
 export class MachineAccess {
@@ -104,6 +105,7 @@ export class MachineAccess {
       interfaces: (this.#interfaces ??= machineNetwork.addresses()),
       openings: reach.openings,
       ownPorts: [...ownPorts.values()],
+      ownPrivate: [...privatePorts.values()].flat().map(placeOf),
     };
     const before = this.#synced;
     this.#synced = { inputs, privatePorts };
@@ -147,7 +149,7 @@ export class MachineAccess {
     return members;
   }
 
-  #accessOf({ members, interfaces, openings, ownPorts }: Inputs): FleetAccess {
+  #accessOf({ members, interfaces, openings, ownPorts, ownPrivate }: Inputs): FleetAccess {
     const { id } = this.#options;
     const { floatingIps, balanced, direct } = openings;
     // A floating IP may move to a machine on which this machine's ports are a host process's.
@@ -158,10 +160,19 @@ export class MachineAccess {
     const others = [...members.keys()].flatMap(foreign);
     const isBalanced = (port: HostPort): boolean => balanced.some((one) => Bun.deepEquals(one, port));
     // With a partial view, a node does not know the ports of other nodes.
-    const assumed = this.#ports.discovery.isPartial ? webPorts : [];
+    const { isPartial } = this.#ports.discovery;
+    const assumed = isPartial ? webPorts : [];
+    // A direct port also forwards to a replica that is not ready, so it may be on any other machine.
+    const dns = protocols.flatMap((protocol) => {
+      const port = { port: 53, protocol };
+      const claims = openings.private.filter(({ place }) => portsConflict(place, port));
+      if (claims.some(({ nodes }) => !nodes) || ownPrivate.some((one) => portsConflict(one, port))) return [];
+      return isPartial || claims.length > 0 ? at(own, port) : port;
+    });
     return {
       machines: [...own, ...others, ...floatingIps],
       openPorts: [
+        ...dns,
         ...balanced,
         ...direct.flatMap(({ nodes, ...port }) => at(nodes.flatMap(foreign), port)),
         ...ownPorts.flatMap((port) => (isBalanced(port) ? [] : at(own, port))),

@@ -110,7 +110,6 @@ export function fabricTableRules(): string {
     ...forBoth((ip) => `${ip} daddr { ${metadataAddresses[ip].join(", ")} } goto refuse`),
     "}",
     "chain to_machines {",
-    `${dnsQuery} return`,
     "meta l4proto . th dport @open return",
     ...forBoth((ip, v) => `${ip} daddr . meta l4proto . th dport @open${v} return`),
     ...forBoth((ip, v) => `${ip} daddr @machines${v} goto refuse`),

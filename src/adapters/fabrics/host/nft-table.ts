@@ -123,7 +123,7 @@ export function nodeTableRules(options: NftTableOptions): string {
     "ip6 saddr @permitted6 accept",
     "ip daddr @machines4 accept",
     "ip6 daddr @machines6 accept",
-    `${dnsQuery} accept`,
+    `ip daddr ${replicaGateway.ipv4} ${dnsQuery} accept`,
     "meta l4proto . th dport @open accept",
     ...refusal,
     "}",

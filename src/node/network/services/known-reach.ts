@@ -54,11 +54,12 @@ type Known = Pick<
   "deployment" | "namespace" | "name" | "aliases" | "aliasMaps" | "private" | "floatingIp"
 > & { readonly claims?: readonly Claim[] };
 
-/** The fleet's floating IPs and public ports. */
+/** The fleet's floating IPs and published ports. */
 export interface Openings {
   readonly floatingIps: readonly string[];
   readonly balanced: readonly HostPort[];
   readonly direct: readonly (HostPort & { readonly nodes: readonly NodeId[] })[];
+  readonly private: readonly Claim[];
 }
 
 export interface KnownReachPorts extends PersistedRecordPorts {
@@ -217,6 +218,7 @@ function openingsOf(known: readonly Known[]): Openings {
     floatingIps: known.flatMap(({ floatingIp }) => floatingIp ?? []),
     balanced: open.flatMap(({ place, nodes }) => (nodes === undefined ? [place] : [])),
     direct: open.flatMap(({ place, nodes }) => (nodes === undefined ? [] : [{ ...place, nodes }])),
+    private: all.filter(({ isPublic, place }) => !isPublic && place.local !== true),
   };
 }
 
