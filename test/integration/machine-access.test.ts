@@ -186,6 +186,38 @@ describe.if(runsHere)("access to one machine", () => {
     expect(await verdict(closed, neighbour.public, 53)).toBe("open");
     expect(await verdict(outside, machine.private, 53)).toBe("open");
   });
+
+  test("a replica without reach is refused where a process of its machine holds a public port", async () => {
+    const openPorts = [8_080, 8_081, 8_082].flatMap((port) =>
+      published.map(({ protocol }) => ({ port, protocol })),
+    );
+    await rig.fabric.setAccess({ machines: machine.private, openPorts });
+    const closed = (await rig.fabric.attach(specOf(1, { reach: [] }))).networkNamespace;
+    const permitted = (await rig.fabric.attach(specOf(2, { reach: ["machines"] }))).networkNamespace;
+    await parties.serve(undefined, 8_081, "host");
+    for (const host of machine.private)
+      expect(await parties.request(closed, "tcp", host, 8_081)).toBeUndefined();
+    // A UDP socket on the wildcard address would reply from another address.
+    for (const host of [...machine.private, ...machine.public])
+      await parties.serve(undefined, 8_080, "host", host);
+    for (const hosts of [machine.private, machine.public]) {
+      expect(await verdict(closed, hosts, 8_080)).toBe("refused");
+      expect(await verdict(permitted, hosts, 8_080)).toBe("open");
+    }
+    // The socket of a replica with host networking is no other process.
+    const ports = published.map(({ protocol }) => ({ container: 8_080, protocol }));
+    await rig.fabric.attach(specOf(3, { networkMode: "host", ports }));
+    expect(await verdict(closed, machine.private, 8_080)).toBe("open");
+    await rig.fabric.detach("web-3");
+    expect(await verdict(closed, machine.private, 8_080)).toBe("refused");
+    // A local replica's port forwards to that replica, whatever listens on the host.
+    await serve(
+      rig.fabric,
+      published.map((port) => ({ ...port, published: 8_082 })),
+    );
+    await parties.serve(undefined, 8_082, "host");
+    expect(await parties.request(closed, "tcp", machine.private[0], 8_082)).toStartWith("web");
+  });
 });
 
 describe.if(runsHere)("access between machines", () => {

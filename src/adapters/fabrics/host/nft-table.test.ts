@@ -24,13 +24,15 @@ test("the sets contain exactly the published ports", () => {
     publish6: { "060000001f900000": `${six}00500000`, "1100000000350000": `${six}00350000` },
     ...{ tcp4: {}, tcp6: {}, udp4: {}, udp6: {} },
     ...{ private4: {}, private6: {}, private: {}, permitted4: {}, permitted6: {} },
+    served: { "060000001f900000": "", "1100000000350000": "" },
+    closed4: { "0ad20001": "" },
+    closed6: { [six]: "" },
     local: {},
     self4: { "0ad200010ad20001": "" },
     self6: { [six + six]: "" },
   });
-  expect([...elementsOf([{ ...web, ports: [] }]).values()].map(({ size }) => size)).toEqual(
-    Array(14).fill(0),
-  );
+  const filled = [...elementsOf([{ ...web, ports: [] }])].filter(([, own]) => own.size > 0);
+  expect(filled.map(([set]) => set)).toEqual(["closed4", "closed6"]);
 });
 
 test("a local port is added to the local set, and the first publisher of a port wins", () => {
@@ -66,6 +68,6 @@ test("DNAT rules use syntax that nft 0.9.8 supports", () => {
 
 test("sets are declared before the block of chains, which nft 0.9.8 needs", () => {
   const [before = "", block = ""] = nodeTableRules(table).split("\ntable inet m {\n");
-  expect(before.match(/^add (set|map) /gm)?.length).toBe(17);
+  expect(before.match(/^add (set|map) /gm)?.length).toBe(20);
   expect(block).not.toMatch(/^(set|map) /m);
 });

@@ -25,7 +25,7 @@ export interface NftTableOptions {
 
 export type Publication = Pick<
   EndpointRecord,
-  "ipv4" | "ipv6" | "fleetIpv4" | "ports" | "chosenPorts" | "privatePorts" | "reach"
+  "ipv4" | "ipv6" | "fleetIpv4" | "ports" | "chosenPorts" | "privatePorts" | "reach" | "networkMode"
 >;
 
 /**
@@ -39,9 +39,14 @@ const sets = {
   private6: "map TABLE private6 { type inet_proto . inet_service : ipv6_addr . inet_service; }",
   /** The keys of these two maps, and the private ports of replicas with host networking. */
   private: "set TABLE private { type inet_proto . inet_service; }",
+  /** The host ports that lead to a local replica, through DNAT on all addresses or through host networking. */
+  served: "set TABLE served { type inet_proto . inet_service; }",
   /** The endpoints that may connect to the machine. */
   permitted4: "set TABLE permitted4 { type ipv4_addr; }",
   permitted6: "set TABLE permitted6 { type ipv6_addr; }",
+  /** All other local endpoints. Connections from other machines use the same link, and are in neither set. */
+  closed4: "set TABLE closed4 { type ipv4_addr; }",
+  closed6: "set TABLE closed6 { type ipv6_addr; }",
   tcp4: "map TABLE tcp4 { type ipv4_addr . inet_service : ipv4_addr . inet_service; }",
   tcp6: "map TABLE tcp6 { type ipv6_addr . inet_service : ipv6_addr . inet_service; }",
   udp4: "map TABLE udp4 { type ipv4_addr . inet_service : ipv4_addr . inet_service; }",
@@ -106,6 +111,8 @@ export function nodeTableRules(options: NftTableOptions): string {
   const notTo = `oifgroup != ${options.interfaceGroup}`;
   const translate = translatePorts(["publish4", "publish6"]);
   const isPrivate = "meta l4proto . th dport @private";
+  const isHeld =
+    "meta l4proto { tcp, udp } th dport != 53 meta l4proto . th dport != @served socket wildcard { 0, 1 }";
   const toHost = `${from} fib daddr type { local, broadcast, anycast, multicast } goto to_host`;
   const translateAt = translateAddresses({ tcp: ["tcp4", "tcp6"], udp: ["udp4", "udp6"] });
   const chains = [
@@ -121,12 +128,15 @@ export function nodeTableRules(options: NftTableOptions): string {
     "chain to_host {",
     "ip saddr @permitted4 accept",
     "ip6 saddr @permitted6 accept",
+    // A host process may bind a public port at any time, and the service table then leaves the port to it.
+    ...["ip saddr @closed4", "ip6 saddr @closed6"].map((source) => `${source} ${isHeld} goto refuse`),
     "ip daddr @machines4 accept",
     "ip6 daddr @machines6 accept",
     `ip daddr ${replicaGateway.ipv4} ${dnsQuery} accept`,
     "meta l4proto . th dport @open accept",
-    ...refusal,
+    "goto refuse",
     "}",
+    ...["chain refuse {", ...refusal, "}"],
     ...chain(
       "replicas",
       "nat hook prerouting priority -102",
@@ -233,24 +243,26 @@ export function elementsOf(
   };
   // A replica sends UDP replies from its fleet-wide address (`fleetIpv4`), so DNAT must target that address
   // for the replies to match.
-  for (const { ipv4, fleetIpv4 = ipv4, ipv6, ports, chosenPorts, privatePorts = [], reach } of publications) {
+  for (const publication of publications) {
+    const { ipv4, fleetIpv4 = ipv4, ipv6, ports, chosenPorts, privatePorts = [], reach } = publication;
     const [four, six] = [ipv4Bytes(fleetIpv4).toString("hex"), ipv6Bytes(ipv6).toString("hex")];
-    if (reach?.includes("machines") !== false) {
-      for (const address of [addressHex(ipv4), four]) put("permitted4", address, "");
-      put("permitted6", six, "");
-    }
+    const kind = reach?.includes("machines") === false ? "closed" : "permitted";
+    for (const address of [addressHex(ipv4), four]) put(`${kind}4`, address, "");
+    put(`${kind}6`, six, "");
     const chosen = chosenPorts.filter((one) => privatePorts.some((port) => isChosenFor(port, one)));
     const closed = new Set(
       claimedPlaces([...privatePorts, ...chosen]).map(({ protocol, port }) => portKey(protocol, port)),
     );
     for (const key of closed) put("private", key, "");
     for (const { protocol, published, container, local, address } of ports) {
+      if (publication.networkMode === "host") put("served", portKey(protocol, container), "");
       if (published === undefined) continue;
       const key = portKey(protocol, published);
       if (address === undefined) {
         const map = closed.has(key) ? "private" : "publish";
         put(`${map}4`, key, four + portBytes(container));
         put(`${map}6`, key, six + portBytes(container));
+        if (local !== true) put("served", key, "");
       } else {
         const at = addressHex(address) + portBytes(published);
         if (address.includes(":")) put(`${protocol}6`, at, six + portBytes(container));

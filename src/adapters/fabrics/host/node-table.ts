@@ -165,10 +165,11 @@ export class NodeTable {
     const all = this.#ports.records();
     const records = all.filter(({ id }) => !this.#withdrawn.has(id));
     if (records.length === all.length) this.#withdrawn.clear();
-    const numbers = changed?.ports.flatMap(({ published }) => published ?? []);
+    const numbersOf = ({ ports, networkMode }: EndpointRecord): readonly number[] =>
+      ports.flatMap(({ published, container }) => (networkMode === "host" ? container : (published ?? [])));
+    const numbers = changed && numbersOf(changed);
     const sharers = records.filter(
-      ({ id, ports }) =>
-        id === (changed?.id ?? id) || ports.some(({ published = -1 }) => numbers?.includes(published)),
+      (one) => one.id === (changed?.id ?? one.id) || numbersOf(one).some((port) => numbers?.includes(port)),
     );
     const own = changed && elementsOf([changed]);
     const changes = [...elementsOf(sharers)].flatMap(([set, wanted]) =>
