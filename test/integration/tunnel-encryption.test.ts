@@ -204,6 +204,9 @@ describe.if(canRun("WireGuard tunnel encryption", [...networkPrograms, ...wiregu
       opened = opened.filter((one) => one !== tunnels[0]);
       await (await restart(first, "auto")).setPeers(peers);
       await expectClosed();
+      // The fabric needs no table of the host to drop plain packets.
+      await nft(first.machine, "delete table inet muster-test");
+      await expectClosed();
     });
 
     test("a node with encryption off uses WireGuard only while a peer needs it", async () => {

@@ -7,8 +7,10 @@ import { uint32 } from "../../../../linux/network/netlink.ts";
 import { repairEach } from "../repair-steps.ts";
 import type { ElementChange } from "../services/managed-elements.ts";
 import { ManagedTable, type NetfilterAccess } from "../services/managed-table.ts";
+import { tunnelLinks } from "./kernel-entry.ts";
 import {
   blockSet,
+  closedLinkSet,
   entrySet,
   fabricTunnelTable,
   machineTunnelTable,
@@ -22,6 +24,8 @@ export interface MemberFilterPorts {
   readonly fabric: NetfilterAccess;
 }
 
+const fabricSets = [entrySet, blockSet, closedLinkSet];
+
 export class MemberFilter {
   readonly #machine: ManagedTable;
   readonly #fabric: ManagedTable;
@@ -29,7 +33,7 @@ export class MemberFilter {
 
   constructor({ machine, fabric }: MemberFilterPorts, table: string) {
     this.#machine = new ManagedTable(machine, { table, sets: Object.values(memberSets) });
-    this.#fabric = new ManagedTable(fabric, { table, sets: [entrySet, blockSet] });
+    this.#fabric = new ManagedTable(fabric, { table, sets: fabricSets });
   }
 
   /**
@@ -61,7 +65,11 @@ export class MemberFilter {
       macOf(node),
       uint32(markOf(number)).toString("hex"),
     ]);
+    const unused = ([4, 6] as const).filter((family) => ofFamily(family).size === 0);
     this.#wanted = {
+      [closedLinkSet]: new Map(
+        unused.map((family) => [Buffer.from(tunnelLinks[family]).toString("hex").padEnd(32, "0"), ""]),
+      ),
       [memberSets[4]]: ofFamily(4),
       [memberSets[6]]: ofFamily(6),
       [entrySet]: new Map(marks),
@@ -71,7 +79,7 @@ export class MemberFilter {
     // Compute each diff just before applying it. While this call waits for a table repair, a later call may
     // replace `#wanted`.
     await this.#machine.change(what, this.#changes(this.#machine, Object.values(memberSets)));
-    await this.#fabric.change(what, this.#changes(this.#fabric, [entrySet, blockSet]));
+    await this.#fabric.change(what, this.#changes(this.#fabric, fabricSets));
   }
 
   /** Repairs both tables, and returns a human-readable description of each repair. */

@@ -4,6 +4,7 @@
  */
 import { machineIpv4, nodeAddress } from "../../../../model/network/address.ts";
 import type { OverlayPlace } from "../../../../ports/overlay.ts";
+import { replaceRulesScript } from "../nft-table.ts";
 import { senderMark } from "../rules/sender-mark.ts";
 import { tunnelLinks } from "./kernel-entry.ts";
 import { fabricIpv4, vniOf } from "./tunnel-entries.ts";
@@ -12,6 +13,8 @@ import { fabricIpv4, vniOf } from "./tunnel-entries.ts";
 export const entrySet = "tunnel_entry";
 /** The network address of every other node's block. */
 export const blockSet = "tunnel_blocks";
+/** The plain VXLAN devices that no peer may use. The host's table drops their packets too, but may be flushed. */
+export const closedLinkSet = "tunnel_closed";
 const blockMask = "255.255.254.0";
 /** The addresses that may send VXLAN packets. */
 export const memberSets = { 4: "tunnel_members4", 6: "tunnel_members6" } as const;
@@ -48,16 +51,16 @@ export function fabricTunnelTable(options: TunnelTableOptions): string {
   return replaceRulesScript(
     table,
     [
-      `map inet ${table} ${entrySet} { type ether_addr : mark; }`,
-      `set inet ${table} ${blockSet} { type ipv4_addr; }`,
-    ],
-    [
       // In the fabric, VXLAN packets may arrive only over WireGuard or through the tunnel. Otherwise a replica
       // could impersonate a machine.
+      "chain tunnel_outer {",
+      `iifname "${securedLink}" notrack accept`,
+      `iifname ${links} ip daddr ${fabricIpv4(block)} notrack accept`,
+      "drop",
+      "}",
       "chain tunnel_in { type filter hook prerouting priority raw; policy accept;",
-      `${ours} iifname ${links} ip daddr ${fabricIpv4(block)} notrack accept`,
-      `iifname != "${securedLink}" ${ours} drop`,
-      `${ours} notrack`,
+      `iifname @${closedLinkSet} drop`,
+      `${ours} goto tunnel_outer`,
       // A client may connect to several machines from one source port and reach the same replica through
       // each. Each sending machine therefore gets its own conntrack zone, taken from the last two bytes of
       // its MAC address. If two machines share a zone, NAT keeps such connections apart by changing the
@@ -104,16 +107,20 @@ export function fabricTunnelTable(options: TunnelTableOptions): string {
       `oifname "${uplink}" ct direction original ip6 daddr ${fleetIpv6} ip6 daddr != ${nodeAddress(fleetPrefix, node, "machine")} goto nowhere`,
       "}",
     ],
+    [
+      `map TABLE ${entrySet} { type ether_addr : mark; }`,
+      `set TABLE ${blockSet} { type ipv4_addr; }`,
+      `set TABLE ${closedLinkSet} { type ifname; }`,
+    ],
   );
 }
 
 export function machineTunnelTable(options: TunnelTableOptions): string {
   const ours = outerPacket(options);
-  const sets = [
-    `set inet ${options.table} ${memberSets[4]} { type ipv4_addr; }`,
-    `set inet ${options.table} ${memberSets[6]} { type ipv6_addr; }`,
-  ];
-  return replaceRulesScript(options.table, sets, [
+  const sets = Object.entries(memberSets).map(
+    ([family, set]) => `set TABLE ${set} { type ipv${family}_addr; }`,
+  );
+  const chains = [
     "chain tunnel_in { type filter hook prerouting priority raw; policy accept;",
     // Accept VXLAN packets only from other nodes. The rule also drops VXLAN packets from local replicas:
     // after masquerading, other nodes would accept those as coming from this machine.
@@ -125,7 +132,8 @@ export function machineTunnelTable(options: TunnelTableOptions): string {
     "chain tunnel_out { type filter hook output priority raw; policy accept;",
     `${ours} notrack`,
     "}",
-  ]);
+  ];
+  return replaceRulesScript(options.table, chains, sets);
 }
 
 /**
@@ -134,20 +142,4 @@ export function machineTunnelTable(options: TunnelTableOptions): string {
  */
 function outerPacket({ port, place }: TunnelTableOptions): string {
   return `udp dport ${port} @th,96,24 ${vniOf(place.fleetPrefix)}`;
-}
-
-/**
- * Returns a script that atomically replaces the rules and keeps the elements. Sets are declared outside the
- * table block, because nft 0.9.8 crashes if both are in one block after `flush`.
- */
-function replaceRulesScript(table: string, sets: readonly string[], rules: readonly string[]): string {
-  return [
-    `add table inet ${table}`,
-    `flush table inet ${table}`,
-    ...sets.map((set) => `add ${set}`),
-    `table inet ${table} {`,
-    ...rules,
-    "}",
-    "",
-  ].join("\n");
 }
