@@ -1,5 +1,5 @@
 /** Tests that the forwarding which Muster enables does not make a machine a router, and that containers still work. */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 import type { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
 import { readSysctl, writeSysctl } from "../../src/adapters/fabrics/host/kernel/sysctls.ts";
@@ -128,6 +128,22 @@ describe.skipIf(!canRun("routing guard", networkPrograms))("the routing guard", 
       expect(await dropped()).toBe(0);
     },
   );
+
+  test("the agent restores its tables after each flush, without the periodic repair", async () => {
+    spyOn(rig.fabric.managed.upkeep, "scheduleNext").mockImplementation(() => {});
+    await attach();
+    const tables = async (): Promise<string> =>
+      (await run("nft", "list tables")).split("\n").toSorted().join();
+    const before = await tables();
+    for (const command of [
+      "flush ruleset",
+      "flush ruleset; add table inet filter; delete table inet filter",
+    ]) {
+      await run("nft", command);
+      await waitFor("the tables are back", async () => (await tables()) === before || undefined);
+    }
+    await expectClosed([neighbour, office]);
+  });
 
   test("forwarding stays off if the table cannot be written", async () => {
     const path = process.env["PATH"];

@@ -13,7 +13,7 @@ import { fabricAccessSets, fabricTable, fabricTableRules } from "./fabric-table.
 import type { FabricVeth } from "./fabric-veth.ts";
 import { WatchedSysctls, writeSysctl } from "./kernel/sysctls.ts";
 import type { NetworkCalls } from "../../../linux/network/network-syscalls.ts";
-import { NeighbourMisses, type NeighbourMiss } from "./kernel/neighbour-misses.ts";
+import { watchMisses, type NeighbourMiss, type NetlinkEvents } from "./kernel/netlink-events.ts";
 import { NetlinkSocket, netlinkFamily } from "../../../linux/network/netlink.ts";
 import type { NetworkNamespaces } from "./kernel/network-namespace.ts";
 import { runNft } from "./nft-table.ts";
@@ -122,8 +122,8 @@ export class FabricNamespace implements FabricSide {
   openNetlink = (family: number): NetlinkSocket =>
     this.within(() => new NetlinkSocket(this.#ports.libc, family));
 
-  watchMisses(listener: (miss: NeighbourMiss) => void): NeighbourMisses {
-    return new NeighbourMisses(this.#ports.libc, (open) => this.within(open), listener);
+  watchMisses(listener: (miss: NeighbourMiss) => void): NetlinkEvents {
+    return this.within(() => watchMisses(this.#ports.libc, listener));
   }
 
   /**

@@ -15,11 +15,12 @@ import type { OverlayAddressesFile } from "./overlay-addresses.ts";
 import { FabricVeth } from "./fabric-veth.ts";
 import { openNetworkCalls } from "../../../linux/network/network-syscalls.ts";
 import { NetlinkSocket } from "../../../linux/network/netlink.ts";
+import { watchDeletedTables } from "./kernel/netlink-events.ts";
 import { NetworkNamespaces } from "./kernel/network-namespace.ts";
 import { heldAddresses, isFloatingAddress } from "../../../linux/network/routing.ts";
 import { runNft } from "./nft-table.ts";
 import { NodeTable } from "./node-table.ts";
-import { interfaceGroup, interfacePrefix, tableName } from "./kernel-names.ts";
+import { interfaceGroup, interfacePrefix, tableName, tablePrefix } from "./kernel-names.ts";
 import { PacketFilter } from "./kernel/packet-filter.ts";
 import { PortClaims } from "./endpoints/port-claims.ts";
 import { RoutingGuard } from "./routing-guard.ts";
@@ -32,6 +33,8 @@ export interface KernelHandlesPorts {
   readonly records: EndpointRecords;
   readonly place: OverlayAddressesFile;
   readonly accessSets: AccessSets;
+  /** Called when one of Muster's tables in the host namespace is deleted, as by `nft flush ruleset`. */
+  readonly tableDeleted: () => void;
 }
 
 export interface KernelHandlesOptions {
@@ -67,7 +70,7 @@ export interface KernelHandles {
 }
 
 export function openKernelHandles(
-  { clock, log, records, place, accessSets }: KernelHandlesPorts,
+  { clock, log, records, place, accessSets, tableDeleted }: KernelHandlesPorts,
   options: KernelHandlesOptions,
 ): KernelHandles {
   const { key, statePath } = options;
@@ -78,6 +81,8 @@ export function openKernelHandles(
   lists.enableStrictCheck();
   const changes = new NetlinkSocket(libc);
   changes.subscribe();
+  const deletions = watchDeletedTables(libc, tablePrefix, tableDeleted);
+  deletions.ended.catch((error: unknown) => log.warn("stopped watching nftables", { detail: String(error) }));
   const packetFilter = new PacketFilter(libc);
   const namespaces = new NetworkNamespaces(libc);
   const veth = new FabricVeth({ machine, lists, place: () => place.place }, { key });
@@ -119,7 +124,7 @@ export function openKernelHandles(
       }
     },
     close: () => {
-      for (const open of [space, table, changes, machine, lists, packetFilter, namespaces, libc])
+      for (const open of [deletions, space, table, changes, machine, lists, packetFilter, namespaces, libc])
         open.close();
     },
   };

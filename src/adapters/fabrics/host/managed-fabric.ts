@@ -88,7 +88,8 @@ export class ManagedFabric {
     try {
       records.load();
       place.load();
-      const kernel = openKernelHandles({ ...this.#ports, accessSets: this.accessSets }, this.#options);
+      const ports = { ...this.#ports, accessSets: this.accessSets, tableDeleted: this.upkeep.repairNow };
+      const kernel = openKernelHandles(ports, this.#options);
       this.#dropLostRecords(kernel);
       this.#kernel = kernel;
       this.holds.resume();

@@ -63,18 +63,22 @@ export class Upkeep {
 
   scheduleNext(): void {
     if (this.#isClosed) return;
-    const { clock, log } = this.#ports;
+    const { clock } = this.#ports;
     this.#cancel();
-    this.#cancel = clock.at(clock.now() + periodMs, () => {
-      this.reconcile().catch((error: unknown) => {
-        const detail = String(error);
-        if (detail !== this.#failure)
-          log.error("could not repair the replica network; retrying every few seconds", { detail });
-        this.#failure = detail;
-        this.scheduleNext();
-      });
-    });
+    this.#cancel = clock.at(clock.now() + periodMs, this.repairNow);
   }
+
+  /** Reconciles in the background, and logs a failure. */
+  readonly repairNow = (): void => {
+    if (this.#isClosed) return;
+    this.reconcile().catch((error: unknown) => {
+      const detail = String(error);
+      if (detail !== this.#failure)
+        this.#ports.log.error("could not repair the replica network; retrying every few seconds", { detail });
+      this.#failure = detail;
+      this.scheduleNext();
+    });
+  };
 
   async close(): Promise<void> {
     this.#isClosed = true;

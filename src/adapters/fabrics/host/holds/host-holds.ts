@@ -13,7 +13,7 @@ import type { Logger } from "../../../../ports/logger.ts";
 import type { EndpointRecord, EndpointRecords } from "../endpoints/endpoint-records.ts";
 import { failed } from "../fabric-failure.ts";
 import type { KernelHandles } from "../kernel-handles.ts";
-import type { NeighbourMiss, NeighbourMisses } from "../kernel/neighbour-misses.ts";
+import type { NeighbourMiss, NetlinkEvents } from "../kernel/netlink-events.ts";
 import type { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import { dropTable } from "../nft-table.ts";
 import { ClientActivity } from "./client-activity.ts";
@@ -35,7 +35,7 @@ interface Parts {
   readonly routes: HoldRoutes;
   readonly filter: HoldFilter;
   readonly activity: ClientActivity;
-  misses: NeighbourMisses | undefined;
+  misses: NetlinkEvents | undefined;
 }
 
 export class HostHolds implements Holds {
