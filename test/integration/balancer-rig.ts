@@ -95,7 +95,7 @@ export class BalancerRig {
           runNft,
           openNetlink: (family) => new NetlinkSocket(this.#libc, family),
           accessSets: this.accessSets,
-          deleteUdpConntrack: (port) => filter.deleteUdpConntrack(port, heldAddresses(node)),
+          deleteConntrack: (port, sets) => filter.deletePortConntrack(port, heldAddresses(node), sets),
         },
       },
       { statePath: join(this.#directory, "state"), table, ranges: serviceRanges },

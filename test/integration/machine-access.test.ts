@@ -1,5 +1,7 @@
 /** Tests of private ports and of the destinations of replicas, with real sockets. No packet goes to a metadata address. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { once } from "node:events";
+import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import type { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
 import { anyPort, type PortSpec } from "../../src/model/deployment/spec.ts";
@@ -124,6 +126,67 @@ describe.if(runsHere)("access to one machine", () => {
       await fabric.close();
     }
   });
+
+  test.each(["a service", "a replica", "a replica with host networking"])(
+    "a port of %s that turns private ends only the TCP connections of public clients",
+    async (owner) => {
+      const { fabric, overlay } = openNetwork(rig.options, { encryption: "off" });
+      await using cleanUps = new AsyncDisposableStack();
+      cleanUps.defer(() => fabric.close());
+      cleanUps.defer(() => overlay.leave());
+      const node = "10".repeat(16);
+      await overlay.join({ node, fleetPrefix, block: "10.208.2.0/23" });
+      // With equal numbers, the server's masqueraded packets would match the client's connection.
+      const ports = [{ container: 5_432, published: 5_432, protocol: "tcp" }] as const;
+      const isHost = owner.endsWith("networking");
+      const { ipv4, ipv6, networkNamespace } = await fabric.attach(
+        specOf(0, isHost ? { networkMode: "host" } : { ports: owner === "a replica" ? ports : [] }),
+      );
+      const service = { ...serviceOf([{ replica: 0, node, ipv4, ipv6 }]), ports };
+      if (owner === "a service") await overlay.setService(service);
+      const member = "198.51.100.3";
+      await parties.ipBatchIn(outside, `addr add ${member}/24 dev eth0`);
+      await fabric.setAccess({ machines: [member], openPorts: [] });
+      const within = <T>(path: string | undefined, open: () => T): T =>
+        path === undefined ? open() : fabric.managed.kernel().namespaces.within(path, open);
+      const server = within(isHost ? undefined : networkNamespace, () => createServer().listen(5_432, "::"));
+      cleanUps.defer(() => void server.close());
+      const open = async (from: string | undefined, host: string, localAddress: string) => {
+        const accepted = once(server, "connection");
+        const client = await within(from, () =>
+          Bun.connect<PromiseWithResolvers<string>>({
+            hostname: host,
+            port: 5_432,
+            ...{ localAddress },
+            data: Promise.withResolvers(),
+            socket: {
+              data: ({ data }) => data.resolve("open"),
+              close: ({ data }) => data.resolve("closed"),
+            },
+          }),
+        );
+        const [socket]: readonly Socket[] = await accepted;
+        socket?.on("error", () => {});
+        cleanUps.defer(() => void [client.terminate(), socket?.destroy()]);
+        return async (): Promise<string> => {
+          await new Promise((resolve) => socket?.write("the server sends first", resolve));
+          client.write("request");
+          return client.data.promise;
+        };
+      };
+      const exchanges = [];
+      for (const network of ["public", "private"] as const)
+        for (const version of [0, 1] as const)
+          exchanges.push(await open(outside, machine[network][version], neighbour[network][version]));
+      exchanges.push(await open(outside, machine.public[0], member));
+      for (const host of [machine.public[0], "127.0.0.1"]) exchanges.push(await open(undefined, host, host));
+      if (owner === "a service")
+        await overlay.setService({ ...service, ports: [{ ...ports[0], isPrivate: true }] });
+      else await fabric.setPrivatePorts(new Map([[addressOf(0), ports]]));
+      const results = await Promise.all(exchanges.map((exchange) => exchange()));
+      expect(results).toEqual(["closed", "closed", "open", "open", "open", "open", "open"]);
+    },
+  );
 
   test("a private port of a replica with host networking refuses public clients", async () => {
     await rig.fabric.attach(specOf(0, { networkMode: "host" }));

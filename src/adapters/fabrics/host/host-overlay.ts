@@ -339,8 +339,8 @@ export class HostOverlay implements Overlay {
           machine: {
             ...machineSide,
             accessSets: fabric.accessSets,
-            deleteUdpConntrack: (published) =>
-              packetFilter.deleteUdpConntrack(published, heldAddresses(machine)),
+            deleteConntrack: (port, table) =>
+              packetFilter.deletePortConntrack(port, heldAddresses(machine), table),
           },
         },
         {

@@ -8,7 +8,7 @@ import { isChosenFor } from "../../../model/network/host-port.ts";
 import { claimedPlaces } from "../../../model/network/port-claims.ts";
 import type { Protocol } from "../../../model/network/protocol.ts";
 import { addressHex, ipv4Bytes, ipv6Bytes } from "../../../linux/network/addresses.ts";
-import { declareSets, dnsQuery, privateClientRules, refusal } from "./access/access-rules.ts";
+import { declareSets, dnsQuery, noResumption, privateClientRules, refusal } from "./access/access-rules.ts";
 import type { EndpointRecord } from "./endpoints/endpoint-records.ts";
 
 export interface NftTableOptions {
@@ -175,6 +175,7 @@ export function nodeTableRules(options: NftTableOptions): string {
       "drop",
     ]),
     ...chain("outbound", "nat hook postrouting priority srcnat", [
+      noResumption("private"),
       `${to} ip saddr 127.0.0.0/8 masquerade`,
       `${to} ip6 saddr ::1 masquerade`,
       "ct status dnat ip saddr . ip daddr @self4 masquerade",

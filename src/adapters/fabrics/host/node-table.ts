@@ -8,6 +8,7 @@
 import { existsSync, mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { writeIfChanged } from "../../../linux/files.ts";
+import { placeOf } from "../../../model/network/host-port.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { AccessSets } from "./access/access-sets.ts";
@@ -17,6 +18,7 @@ import {
   elementsOf,
   nodeAccessSets,
   nodeTableRules,
+  portKey,
   publicationSets,
   type NftTableOptions,
 } from "./nft-table.ts";
@@ -84,18 +86,18 @@ export class NodeTable {
     this.#withdrawn.delete(record.id);
     await this.#ensure();
     await this.#sync(`publish ports of ${record.owner}`, record);
-    this.#deleteUdpConntrack(record);
+    this.#deletePortConntrack(record);
   }
 
   /**
    * Updates the table after running replicas got new addresses or private ports. UDP flows follow the change, and
-   * TCP connections are unaffected.
+   * the TCP connections of public clients to a private port end.
    */
   async republish(records: readonly EndpointRecord[]): Promise<void> {
     if (this.#written === undefined) return;
     await this.#ensure();
     await this.#sync("publish ports");
-    for (const record of records) this.#deleteUdpConntrack(record);
+    for (const record of records) this.#deletePortConntrack(record, true);
   }
 
   async applyAccess(): Promise<void> {
@@ -202,13 +204,14 @@ export class NodeTable {
     this.#stoppingChains = chains;
   }
 
-  #deleteUdpConntrack(record: EndpointRecord): void {
+  #deletePortConntrack(record: EndpointRecord, withPrivateTcp = false): void {
     this.#deleteConntrack(record, (filter) => {
       const ofHost = record.networkMode === "host" ? (record.privatePorts ?? []) : [];
-      const ports = [...record.ports, ...ofHost].filter(({ protocol }) => protocol === "udp");
-      const addresses = ports.length === 0 ? new Set<string>() : this.#ports.ownAddresses();
-      for (const { published } of ports)
-        if (published !== undefined) filter.deleteUdpConntrack(published, addresses);
+      for (const place of [...record.ports, ...ofHost].map(placeOf)) {
+        const isEnded = withPrivateTcp && this.#table.of("private").has(portKey(place.protocol, place.port));
+        if (place.port !== 0 && (place.protocol === "udp" || isEnded))
+          filter.deletePortConntrack(place, this.#ports.ownAddresses(), this.#table);
+      }
     });
   }
 

@@ -1,4 +1,6 @@
 /** The nftables rules that keep public clients from private ports, and replicas from machines and metadata services. */
+import { BlockList } from "node:net";
+import { addressText } from "../../../../linux/network/addresses.ts";
 import type { EndpointSpec } from "../../../../ports/fabric.ts";
 
 /** The sets that `AccessSets` fills. Rules cannot refer to another table's set, so each table has its own copy. */
@@ -16,6 +18,7 @@ export const accessSets = {
   declared6: "ipv6_addr . inet_proto . inet_service",
 } as const;
 export type AccessSet = keyof typeof accessSets;
+export type AccessTable = { of(set: AccessSet): ReadonlyMap<string, string> };
 
 export function declareSets(sets: readonly AccessSet[]): readonly string[] {
   return sets.map((set) => `set TABLE ${set} { type ${accessSets[set]}; }`);
@@ -64,14 +67,32 @@ export const refusal = ["meta l4proto tcp reject with tcp reset", "reject"] as c
 
 export const dnsQuery = "meta l4proto { tcp, udp } th dport 53";
 
+const privateRanges = {
+  ipv4: ["10.0.0.0/8", "100.64.0.0/10", "169.254.0.0/16", "172.16.0.0/12", "192.168.0.0/16"],
+  ipv6: ["fc00::/7", "fe80::/10"],
+} as const;
+
+/** Applies `privateClientRules` to a hexadecimal address. */
+export function isPrivateClient(source: string, table: AccessTable): boolean {
+  const [family, ranges] = [source.length === 8 ? "ipv4" : "ipv6", new BlockList()] as const;
+  for (const [network = "", bits] of privateRanges[family].map((range) => range.split("/")))
+    ranges.addSubnet(network, Number(bits), family);
+  const isMachine = table.of("machines4").has(source) || table.of("machines6").has(source);
+  return isMachine || ranges.check(addressText(Buffer.from(source, "hex")), family);
+}
+
+/** Returns a postrouting rule that keeps a private port's server from recreating a deleted conntrack entry. */
+export const noResumption = (set: string): string =>
+  `tcp flags & (syn | rst | ack) == ack meta l4proto . th sport @${set} drop`;
+
 /**
  * Returns the rules of a chain that returns for a private client, and refuses all others. `fromFabric` matches
  * replicas, whose range may be any. The host's own connections do not pass the prerouting hook.
  */
 export function privateClientRules(fromFabric: string): readonly string[] {
   return [
-    "ip saddr { 10.0.0.0/8, 100.64.0.0/10, 169.254.0.0/16, 172.16.0.0/12, 192.168.0.0/16 } return",
-    "ip6 saddr { fc00::/7, fe80::/10 } return",
+    `ip saddr { ${privateRanges.ipv4.join(", ")} } return`,
+    `ip6 saddr { ${privateRanges.ipv6.join(", ")} } return`,
     "ip saddr @machines4 return",
     "ip6 saddr @machines6 return",
     `${fromFabric} return`,

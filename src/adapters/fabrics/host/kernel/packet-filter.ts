@@ -8,6 +8,7 @@ import { openNetworkCalls, type NetworkCalls } from "../../../../linux/network/n
 import type { BlockingChain } from "../../../../model/network/network-views.ts";
 import type { HostPort } from "../../../../model/network/host-port.ts";
 import { addressBytes, addressHex } from "../../../../linux/network/addresses.ts";
+import { isPrivateClient, type AccessTable } from "../access/access-rules.ts";
 import { isForwarding, blockingChains } from "./forward-chains.ts";
 import {
   NetlinkSocket,
@@ -20,6 +21,7 @@ import {
 import {
   originalDestinationOf,
   originalPortOf,
+  originalSourceOf,
   deleteConnection,
   deleteRequest,
   getConnection,
@@ -151,28 +153,26 @@ export class PacketFilter {
   }
 
   /**
-   * Deletes the conntrack entries of UDP flows to a local port, such as flows that began before the port was
-   * published. A sender that never pauses would otherwise keep its old destination forever. Forwarded flows
-   * to the same port on other hosts are kept, because deleting their entries would break their NAT.
+   * Deletes the conntrack entries of flows to a local port, so that their next packets follow the current rules.
+   * Forwarded flows to the same port on other hosts are kept, because deleting their entries would break their
+   * NAT. So are the TCP connections of private clients, for which `table` has the machines' addresses.
    */
-  deleteUdpConntrack(port: number, ownAddresses: ReadonlySet<string>): void {
-    const number = attribute(1, Buffer.from([protocolNumbers.udp]));
+  deletePortConntrack({ port, protocol }: HostPort, own: ReadonlySet<string>, table: AccessTable): void {
+    const isForUdp = protocol === "udp";
+    const isKept = (source: string): boolean => own.has(source) || isPrivateClient(source, table);
+    const number = attribute(1, Buffer.from([protocolNumbers[protocol]]));
     const wanted = attribute(tupleOfOriginal, attribute(2, number, attribute(3, netUint16(port))));
     const filter = attribute(
       nestedFilter,
       attribute(filterOfOriginal, uint32(matchProtocol | matchDestinationPort)),
     );
     for (const version of [familyV4, familyV6]) {
-      const what = `list conntrack entries for UDP port ${port}`;
+      const what = `list conntrack entries for port ${port}/${protocol}`;
       const found = this.#socket.list(what, getConnection, family(version), wanted, filter);
       // Older kernels ignore dump filters and return all entries.
-      for (const message of found)
-        if (
-          isUdp(message) &&
-          originalPortOf(message) === port &&
-          ownAddresses.has(originalDestinationOf(message))
-        )
-          this.#delete(`delete conntrack entries for UDP port ${port}`, message);
+      for (const entry of found.filter((one) => originalPortOf(one) === port && isUdp(one) === isForUdp))
+        if (own.has(originalDestinationOf(entry)) && (isForUdp || !isKept(originalSourceOf(entry))))
+          this.#delete(`delete conntrack entries for port ${port}/${protocol}`, entry);
     }
   }
 

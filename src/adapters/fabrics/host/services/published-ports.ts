@@ -3,7 +3,7 @@
  * service address. The fabric then picks a replica, so the host's table does not change when replicas do.
  */
 import type { DeploymentId } from "../../../../model/ids.ts";
-import { placeOf } from "../../../../model/network/host-port.ts";
+import { placeOf, type HostPort } from "../../../../model/network/host-port.ts";
 import type { PortSpec } from "../../../../model/deployment/spec.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
 import type { NetlinkSocket } from "../../../../linux/network/netlink.ts";
@@ -17,8 +17,8 @@ import { machineAccessSets, machineSets } from "./service-tables.ts";
 
 export interface HostNetfilterAccess extends NetfilterAccess {
   readonly accessSets: Pick<AccessSets, "apply">;
-  /** Deletes the conntrack entries of UDP flows to a host port (see `PacketFilter`). */
-  readonly deleteUdpConntrack: (port: number) => void;
+  /** See `PacketFilter.deletePortConntrack`. */
+  readonly deleteConntrack: (port: HostPort, table: ManagedTable) => void;
 }
 
 /** The sets of the ports that are published on all addresses. They have the same keys. */
@@ -95,11 +95,16 @@ export class PublishedPorts {
       const [set = "", key = ""] = place.split(" ");
       return { set, key, value: wanted.get(place) };
     });
+    const isIn = (set: string, { protocol, published = 0 }: PortSpec): boolean =>
+      this.#table.of(set).has(portKey(protocol, published));
+    const closing = ports.filter((port) => port.isPrivate === true && isIn(machineSets.port[0], port));
     await this.#table.change(what, [...touched, ...this.#held()]);
     // Delete the conntrack entries of changed UDP ports. A sender that never pauses would otherwise keep its
     // old destination.
-    const changed = [...without(before.ports, ports), ...without(ports, before.ports)];
-    for (const port of udpPorts(changed)) this.#side.deleteUdpConntrack(port);
+    const changed = [...without(before.ports, ports), ...without(ports, before.ports)].filter(isUdp);
+    // The connections of a held port belong to a host process.
+    for (const port of new Set([...changed, ...closing.filter((one) => !isIn(machineSets.held, one))]))
+      this.#side.deleteConntrack(placeOf(port), this.#table);
   }
 
   async repair(): Promise<readonly string[]> {
@@ -109,7 +114,7 @@ export class PublishedPorts {
     // conntrack entries would keep that destination.
     if (repairs.length > 0)
       for (const { ports } of this.#publications.values())
-        for (const port of udpPorts(ports)) this.#side.deleteUdpConntrack(port);
+        for (const port of ports.filter(isUdp)) this.#side.deleteConntrack(placeOf(port), this.#table);
     return repairs;
   }
 
@@ -162,10 +167,4 @@ function without(ports: readonly PortSpec[], others: readonly PortSpec[]): reado
   return ports.filter((port) => !others.some((other) => Bun.deepEquals(other, port)));
 }
 
-function udpPorts(ports: readonly PortSpec[]): ReadonlySet<number> {
-  return new Set(
-    ports.flatMap(({ protocol, published }) =>
-      protocol === "udp" && published !== undefined ? [published] : [],
-    ),
-  );
-}
+const isUdp = ({ protocol }: PortSpec): boolean => protocol === "udp";

@@ -16,7 +16,7 @@
 import { nodeAddress } from "../../../../model/network/address.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import { replicaGateway } from "../../../../ports/fabric.ts";
-import { declareSets, privateClientRules } from "../access/access-rules.ts";
+import { declareSets, noResumption, privateClientRules } from "../access/access-rules.ts";
 import { uplink } from "../fabric-table.ts";
 import { onlyLocal, translateAddresses, translatePorts } from "../nft-table.ts";
 /**
@@ -257,7 +257,10 @@ export function machineTable(options: MachineTableOptions): string {
         hook: hooks.outbound,
         // Only loopback sources need SNAT. For all others, including local replicas, the fabric routes
         // replies back through the host, which reverses the DNAT.
-        rules: toServices.map(({ to, loopback, as }) => `oifname "${link}" ${to} ${loopback} snat ${as}`),
+        rules: [
+          ...toServices.map(({ to, loopback, as }) => `oifname "${link}" ${to} ${loopback} snat ${as}`),
+          `iifname "${link}" ${noResumption(machineSets.private)}`,
+        ],
       },
     ],
   });
