@@ -8,7 +8,7 @@
  */
 import { replicaGateway } from "../../../ports/fabric.ts";
 import { declareSets, dnsQuery, linkGroups, metadataAddresses, refusal } from "./access/access-rules.ts";
-import { replaceRulesScript } from "./nft-table.ts";
+import { forBoth, replaceRulesScript } from "./nft-table.ts";
 import { interfacePrefix } from "./kernel-names.ts";
 import { senderMark } from "./rules/sender-mark.ts";
 
@@ -54,10 +54,6 @@ export function fabricTableRules(): string {
   const from = `iifname "${interfacePrefix}*"`;
   const to = `oifname "${interfacePrefix}*"`;
   const { internal, closed, machinesOnly, metadataOnly, limited } = linkGroups;
-  const forBoth = (rule: (ip: "ip" | "ip6", version: 4 | 6) => string): readonly string[] => [
-    rule("ip", 4),
-    rule("ip6", 6),
-  ];
   const chains = [
     "chain guard { type filter hook prerouting priority raw; policy accept;",
     // Anti-spoofing: the route back to the source address must use the incoming link.

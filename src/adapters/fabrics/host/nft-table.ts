@@ -83,6 +83,10 @@ export function translateAddresses(
   ]);
 }
 
+export function forBoth(line: (ip: "ip" | "ip6", version: 4 | 6) => string): readonly string[] {
+  return [line("ip", 4), line("ip6", 6)];
+}
+
 /** The first rule of a chain that translates ports. One route lookup serves all rules after it. */
 export const onlyLocal = "fib daddr type != local return";
 
@@ -126,12 +130,10 @@ export function nodeTableRules(options: NftTableOptions): string {
     // The fabric decides for the addresses in `machines`, and this chain covers the host's other addresses. A NAT
     // chain sees only new connections, and this one runs before all DNAT, including Docker's.
     "chain to_host {",
-    "ip saddr @permitted4 accept",
-    "ip6 saddr @permitted6 accept",
+    ...forBoth((ip, v) => `${ip} saddr @permitted${v} accept`),
     // A host process may bind a public port at any time, and the service table then leaves the port to it.
-    ...["ip saddr @closed4", "ip6 saddr @closed6"].map((source) => `${source} ${isHeld} goto refuse`),
-    "ip daddr @machines4 accept",
-    "ip6 daddr @machines6 accept",
+    ...forBoth((ip, v) => `${ip} saddr @closed${v} ${isHeld} goto refuse`),
+    ...forBoth((ip, v) => `${ip} daddr @machines${v} accept`),
     `ip daddr ${replicaGateway.ipv4} ${dnsQuery} accept`,
     "meta l4proto . th dport @open accept",
     "goto refuse",
@@ -178,8 +180,7 @@ export function nodeTableRules(options: NftTableOptions): string {
       noResumption("private"),
       `${to} ip saddr 127.0.0.0/8 masquerade`,
       `${to} ip6 saddr ::1 masquerade`,
-      "ct status dnat ip saddr . ip daddr @self4 masquerade",
-      "ct status dnat ip6 saddr . ip6 daddr @self6 masquerade",
+      ...forBoth((ip, v) => `ct status dnat ${ip} saddr . ${ip} daddr @self${v} masquerade`),
       // Masquerade outbound traffic, because replica addresses are not routable outside the fleet. Other
       // traffic that the machine forwards is left alone.
       `${from} ${notTo} masquerade`,

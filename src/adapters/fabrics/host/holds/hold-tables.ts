@@ -8,7 +8,7 @@ import { addressesOf, type EndpointRecord } from "../endpoints/endpoint-records.
 import { uplink, vethIpv4 } from "../fabric-table.ts";
 import { machineLink, tableName, vethAddresses } from "../kernel-names.ts";
 import { addressHex } from "../../../../linux/network/addresses.ts";
-import { portBytes, replaceRulesScript } from "../nft-table.ts";
+import { forBoth, portBytes, replaceRulesScript } from "../nft-table.ts";
 import type { ElementChange } from "../services/managed-elements.ts";
 import { halfClosedPolicy } from "../services/service-tables.ts";
 
@@ -53,10 +53,6 @@ export function probeSources(key: string): Readonly<Record<4 | 6, string>> {
  */
 function loopbackSources(key: string): Readonly<Record<4 | 6, string>> {
   return { 4: vethIpv4.loopback, 6: vethAddresses(key).loopback };
-}
-
-function forBoth(line: (ip: "ip" | "ip6", version: 4 | 6) => string): readonly string[] {
-  return [line("ip", 4), line("ip6", 6)];
 }
 
 function dynamicSet(name: string, type: string, timeoutMs: number): string {

@@ -34,7 +34,7 @@ export function watchMisses(libc: NetworkCalls, listener: (miss: NeighbourMiss) 
 
 /** Reports each deletion of an nftables table whose name contains `name`. */
 export function watchDeletedTables(libc: NetworkCalls, name: string, listener: () => void): NetlinkEvents {
-  return new NetlinkEvents(libc, deletedTables, (message) => message.includes(name) && listener());
+  return new NetlinkEvents(libc, deletedTables, (table) => table.includes(name) && listener());
 }
 
 export class NetlinkEvents {

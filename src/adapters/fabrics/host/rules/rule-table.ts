@@ -10,6 +10,7 @@
  */
 import type { DeploymentName } from "../../../../model/ids.ts";
 import { machineMark } from "../fabric-table.ts";
+import { refusal } from "../access/access-rules.ts";
 import { replaceRulesScript } from "../nft-table.ts";
 import { interfacePrefix } from "../kernel-names.ts";
 import { tunnelLinks } from "../tunnel/kernel-entry.ts";
@@ -106,9 +107,7 @@ export function ruleTable(table: string): string {
     `chain ${refusingChain} {`,
     // Route the rejection back through the node that the packet came from.
     "meta mark set ct mark",
-    // A TCP reset takes effect immediately, but an ICMP error only after the sender has retried.
-    "meta l4proto tcp reject with tcp reset",
-    "reject",
+    ...refusal,
     "}",
   ];
   return replaceRulesScript(table, chains, [

@@ -16,7 +16,7 @@
 import { nodeAddress } from "../../../../model/network/address.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import { replicaGateway } from "../../../../ports/fabric.ts";
-import { declareSets, noResumption, privateClientRules } from "../access/access-rules.ts";
+import { declareSets, noResumption, privateClientRules, refusal } from "../access/access-rules.ts";
 import { uplink } from "../fabric-table.ts";
 import { onlyLocal, translateAddresses, translatePorts } from "../nft-table.ts";
 /**
@@ -142,12 +142,7 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
         // segments belong to connections whose replica is gone, and still get a reset.
         rules: ["tcp flags & (syn | ack) == syn drop", "meta l4proto udp drop"],
       },
-      {
-        name: "service_refuse",
-        // A connecting client acts on an ICMPv6 error only after a second or more, but on a TCP reset
-        // immediately.
-        rules: ["meta l4proto tcp reject with tcp reset", "reject"],
-      },
+      { name: "service_refuse", rules: refusal },
       {
         name: "service_zone",
         hook: "filter hook prerouting priority raw",

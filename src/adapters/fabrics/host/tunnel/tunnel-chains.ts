@@ -4,7 +4,8 @@
  */
 import { machineIpv4, nodeAddress } from "../../../../model/network/address.ts";
 import type { OverlayPlace } from "../../../../ports/overlay.ts";
-import { replaceRulesScript } from "../nft-table.ts";
+import { refusal } from "../access/access-rules.ts";
+import { forBoth, replaceRulesScript } from "../nft-table.ts";
 import { senderMark } from "../rules/sender-mark.ts";
 import { tunnelLinks } from "./kernel-entry.ts";
 import { fabricIpv4, vniOf } from "./tunnel-entries.ts";
@@ -84,12 +85,7 @@ export function fabricTunnelTable(options: TunnelTableOptions): string {
       "chain unmark { type filter hook postrouting priority mangle; policy accept;",
       `oifname ${links} meta mark and ${senderMark} == 0 meta mark set 0`,
       "}",
-      "chain nowhere {",
-      // Reject TCP with a reset, because TCP acts on an ICMP error only after a retransmission, a second or
-      // more later.
-      "meta l4proto tcp reject with tcp reset",
-      "reject with icmpx type port-unreachable",
-      "}",
+      ...["chain nowhere {", ...refusal, "}"],
       "chain forward { type filter hook forward priority filter; policy accept;",
       // A relay forwards only VXLAN packets and path probes, from one WireGuard peer to another.
       `iifname "${securedLink}" oifname "${securedLink}" ${ours} accept`,
@@ -117,15 +113,12 @@ export function fabricTunnelTable(options: TunnelTableOptions): string {
 
 export function machineTunnelTable(options: TunnelTableOptions): string {
   const ours = outerPacket(options);
-  const sets = Object.entries(memberSets).map(
-    ([family, set]) => `set TABLE ${set} { type ipv${family}_addr; }`,
-  );
+  const sets = forBoth((_, v) => `set TABLE ${memberSets[v]} { type ipv${v}_addr; }`);
   const chains = [
     "chain tunnel_in { type filter hook prerouting priority raw; policy accept;",
     // Accept VXLAN packets only from other nodes. The rule also drops VXLAN packets from local replicas:
     // after masquerading, other nodes would accept those as coming from this machine.
-    `${ours} ip saddr != @${memberSets[4]} drop`,
-    `${ours} ip6 saddr != @${memberSets[6]} drop`,
+    ...forBoth((ip, v) => `${ours} ${ip} saddr != @${memberSets[v]} drop`),
     // Tracking outer packets would waste two conntrack entries for each inner connection.
     `${ours} notrack`,
     "}",
