@@ -1,0 +1,135 @@
+/**
+ * Compares the restrictions of two specs' hosts: `auth`, `users` and `addresses`. A restriction starts at once, and
+ * ends only by a change of its own. The site parser needs `URL`, so a core gets these functions from its driver.
+ */
+import type { Json } from "../deployment/programs.ts";
+import type { DeploymentSpec } from "../deployment/spec.ts";
+import { portsOf } from "../deployment/template.ts";
+import { hostItemsOf, withHosts } from "./claims.ts";
+import { placeOf, wildcardOver } from "./owners.ts";
+import { anyHost, isList } from "./site-values.ts";
+import { formatSitePath, readSites, type Site } from "./site.ts";
+import { unverifiedFaultOf } from "./verifiers.ts";
+
+type Item = ReturnType<typeof hostItemsOf>[number];
+
+/** `backends` stands for a converted route that is closed because its restriction is unusable. */
+const fields = ["auth", "users", "addresses", "backends"] as const;
+type Field = (typeof fields)[number];
+
+/** An item of `hosts`. */
+interface Entry {
+  readonly item: Item;
+  readonly site: Site;
+  readonly place: string;
+  /** Each restriction of the item, with the verifier, the users or the networks that it admits. */
+  readonly admits: ReadonlyMap<Field, readonly string[]>;
+}
+
+/** Requests that `weak` passes to the replicas, and to which `strict` applies the restrictions `missing`. */
+interface Gap {
+  readonly host: string;
+  readonly place: string;
+  readonly strict: Entry;
+  readonly weak: Entry;
+  readonly missing: readonly Field[];
+}
+
+type Comparison = (field: Field, strict: Entry, weak: Entry) => boolean;
+
+function entriesOf(spec: DeploymentSpec): readonly Entry[] {
+  return hostItemsOf(spec).flatMap((item) =>
+    readSites([item], portsOf(spec.template)).sites.map((site) => {
+      const admits = fields.flatMap((field): [Field, string[]][] => {
+        if (field === "backends") return unverifiedFaultOf(site) ? [[field, []]] : [];
+        const given = item[field] ?? [];
+        const all = (isList(given) ? given : [given]).map((one) => JSON.stringify(one));
+        const admitsEveryone = field === "addresses" && all.some((one) => one.endsWith('/0"'));
+        return all.length === 0 || admitsEveryone ? [] : [[field, all]];
+      });
+      return { item, site, place: placeOf(site), admits: new Map(admits) };
+    }),
+  );
+}
+
+const hostsOver = (host: string): readonly string[] => [host, wildcardOver(host), anyHost];
+const portOf = ({ site }: Entry): number | undefined => ("port" in site ? site.port : undefined);
+
+/** Returns a function that finds the entry which the ingress selects for a host and a path or TLS port. */
+function routerOf(entries: readonly Entry[]): (host: string, place: string) => Entry | undefined {
+  const longestFirst = entries.toSorted((a, b) => b.place.length - a.place.length);
+  const byHost = Map.groupBy(longestFirst, ({ site }) => site.host);
+  return (host, place) =>
+    hostsOver(host)
+      .flatMap((one) => byHost.get(one) ?? [])
+      .find((one) => (one.site.kind === "tls" ? place === one.place : place.startsWith(one.place)));
+}
+
+function gapsOf(guarded: DeploymentSpec, other: DeploymentSpec, isMissing: Comparison): readonly Gap[] {
+  if (!hostItemsOf(guarded).some((item) => fields.some((field) => field in item))) return [];
+  const [ours, theirs] = [entriesOf(guarded), entriesOf(other)];
+  const [strictAt, weakAt, all] = [routerOf(ours), routerOf(theirs), [...ours, ...theirs]];
+  const hosts = [...new Set(all.map(({ site }) => site.host))];
+  const isOpen = (entry: Entry): boolean => portOf(entry) !== undefined && !entry.admits.has("backends");
+  return hosts.flatMap((host) => {
+    const isNew = !ours.some(({ site }) => hostsOver(host).includes(site.host));
+    const near = all.filter(({ site }) => isNew || hostsOver(host).includes(site.host));
+    return [...new Set(near.map(({ place }) => place))].flatMap((place): Gap[] => {
+      const weak = weakAt(host, place);
+      if (weak === undefined || !isOpen(weak)) return [];
+      // A new or renamed host opens a path and port that all earlier hosts restrict.
+      const earlier = (isNew ? hosts : [host])
+        .flatMap((one) => strictAt(one, place) ?? [])
+        .filter((one) => !isNew || portOf(one) === portOf(weak));
+      const missing = fields.filter((field) =>
+        earlier.every((strict) => strict.admits.has(field) && isMissing(field, strict, weak)),
+      );
+      const [strict] = earlier;
+      return strict === undefined || missing.length === 0 ? [] : [{ host, place, strict, weak, missing }];
+    });
+  });
+}
+
+const isAbsent: Comparison = (field, _strict, weak) =>
+  field === "backends" ? weak.admits.size === 0 : !weak.admits.has(field);
+const admitsMore: Comparison = (field, strict, weak) =>
+  weak.admits.get(field)?.some((one) => strict.admits.get(field)?.includes(one) !== true) ?? true;
+
+/** The entry of a gap that has the longer path, and so names the gap. */
+const narrowerOf = ({ place, strict, weak }: Gap): Entry => (weak.place === place ? weak : strict);
+
+/** Returns the hosts and paths that `after` serves without a kind of restriction that `before` has for them. */
+export function openedPlaces(before: DeploymentSpec, after: DeploymentSpec): readonly string[] {
+  return gapsOf(before, after, isAbsent).map((gap) => {
+    const { site } = narrowerOf(gap);
+    return gap.host + (site.kind === "tls" ? gap.place : formatSitePath(site).replace(/^\/$/, ""));
+  });
+}
+
+/** Returns whether `after` refuses a request that `before` admits. No ingress serves a new deployment yet. */
+export function addsRestriction(before: DeploymentSpec | undefined, after: DeploymentSpec): boolean {
+  return before !== undefined && gapsOf(after, before, admitsMore).length > 0;
+}
+
+/** Returns `spec` with hosts that admit no request which `guarded` refuses. */
+export function withRestrictionsOf(spec: DeploymentSpec, guarded: DeploymentSpec): DeploymentSpec {
+  const gaps = gapsOf(guarded, spec, admitsMore);
+  if (gaps.length === 0) return spec;
+  const items: Item[] = [...hostItemsOf(spec)];
+  for (const gap of gaps) {
+    const { host, place, strict, weak, missing } = gap;
+    const added = Object.fromEntries<Json>(missing.map((field) => [field, strict.item[field] ?? null]));
+    const index = items.findIndex((item) => JSON.stringify(item) === JSON.stringify(weak.item));
+    if (weak.site.host === host && weak.place === place) items[index] = { ...weak.item, ...added };
+    else {
+      const { path = "/", exact = false, stripPath = false } = narrowerOf(gap).item;
+      items.push({
+        ...weak.item,
+        host,
+        ...(weak.site.kind === "web" && { path, exact, stripPath }),
+        ...added,
+      });
+    }
+  }
+  return withHosts(spec, items);
+}
