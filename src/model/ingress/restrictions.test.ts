@@ -8,7 +8,7 @@ const [ann, bob] = [`ann:${hash}`, `bob:${hash}`];
 const auth = { service: "sso", port: 4180 };
 const wiki = (fields = {}) => ({ host: "wiki.example.org", port: 80, ...fields });
 const docs = (fields = {}) => wiki({ host: "docs.example.org", ...fields });
-const specOf = (hosts): any => ({
+const specOf = (hosts: unknown[]): any => ({
   namespace: "shop",
   name: "wiki",
   template: { containers: [{ name: "wiki", ports: [{ container: 80, protocol: "tcp" }] }] },
