@@ -23,8 +23,8 @@ import type { LabelsAndTaintsChange } from "../model/fleet/labels-and-taints.ts"
 import type { Quota, Intent } from "../model/quota/quota.ts";
 import type { QuotaOrder } from "../model/quota/verdict.ts";
 import type { ProblemReport, ProblemReceipt } from "../model/problems/reported-problems.ts";
-import type { AccessView, AccessChange } from "../model/permissions/access.ts";
-import type { Role, SelfView } from "../model/permissions/caller.ts";
+import type { AccessView, AccessChange, GrantRequest } from "../model/permissions/access.ts";
+import type { SelfView } from "../model/permissions/caller.ts";
 import type { PullPolicy, DeploymentSpec } from "../model/deployment/spec.ts";
 import type {
   ValuesView,
@@ -151,10 +151,7 @@ interface CallerRoutes {
   "PUT /v1/self/problems": WithBody<Omit<ProblemReport, "ttlMs"> & { ttlMs?: number }, ProblemReceipt>;
   "PUT /v1/self/gauges": WithBody<{ gauges: readonly Gauge[] }, Empty>;
   "GET /v1/access": Bare<AccessView>;
-  "POST /v1/access": WithBody<
-    { name: string; role: Role; namespaces?: readonly string[]; token?: boolean; ttlMs?: number },
-    AccessChange
-  >;
+  "POST /v1/access": WithBody<GrantRequest & { allNamespaces?: boolean }, AccessChange>;
   "DELETE /v1/access": WithQuery<{ name: string }, AccessChange>;
 }
 

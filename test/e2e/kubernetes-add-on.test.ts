@@ -42,7 +42,9 @@ describe.skipIf(!isLong || !canRun("Helm through the ingress", needs))("Helm thr
     await Promise.all([lab.pushProxy(), lab.point(host)]);
     await root("add", "ingress", "mail=ann@example.org", ...lab.authorityParameters);
     await root("add", "kubernetes", `host=${host}`);
-    const token = (await root("access", "add", "ci", "--role", "editor", "-n", "shop", "--token")).trim();
+    const token = (
+      await root("access", "add", "ci", "--role", "editor", "-n", "shop", "--token", "--expires=1d")
+    ).trim();
     const certificate = await Bun.file(lab.rootFile).text();
     editor = new KubernetesClients({ url: `https://${host}`, certificate, token }, "shop", lab.asClient());
     await lab.untilServed(host);

@@ -277,7 +277,7 @@ describe.skipIf(isSkipped)("node add", () => {
   });
 
   test.if(isLong)("an editor cannot add a machine", async () => {
-    await fleet.text("n1", "access", "add", "bob", "--role", "editor");
+    await fleet.text("n1", "access", "add", "bob", "--role", "editor", "-A");
     expect(await refusal("--host", "ssh://bob@n1", "root@n2")).toContain("needs the operator role");
   });
 

@@ -47,7 +47,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
       ["ci", "editor"],
       ["wall", "viewer"],
     ] as const) {
-      const made = await root("access", "add", name, "--role", role, "-n", "shop", "--token");
+      const made = await root("access", "add", name, "--role", role, "-n", "shop", "--token", "--expires=1d");
       tokens[name] = defined(/muster_\w{64}/.exec(made)?.[0], "a token");
     }
     for (const machine of lab.fleet.machines)
@@ -80,7 +80,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
 
   test("a token for a pattern creates previews until their shared quota is full", async () => {
     const token = (
-      await root("access", "add", "previews", "--role", "editor", "-n", "pr-*", "--token")
+      await root("access", "add", "previews", "--role", "editor", "-n", "pr-*", "--token", "--expires=1d")
     ).trim();
     await root("namespace", "quota", "pr-*", "--replicas", "1");
     const manifest = JSON.stringify({ name: "app", image: lab.fleet.image, command: ["true"], job: {} });
@@ -94,7 +94,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
 
   test("a token clones a preview from a seed, and deletes it with its data", async () => {
     const token = (
-      await root(..."access add seeded --role editor -n review-* -n seed --token".split(" "))
+      await root(..."access add seeded --role editor -n review-* -n seed --token --expires=1d".split(" "))
     ).trim();
     const asJob = async (words: string, input?: string): Promise<string> => {
       const { code, out, errors } = await run(command(words.split(" ")), envOf(token), input);
@@ -227,7 +227,17 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     await pushExampleImages(lab.fleet, {
       "curlimages/curl:8.11.1": { programs: { curl: "curl" }, scripts, settings },
     });
-    const token = await root("access", "add", "nightly-restart", "--role", "editor", "-n", "shop", "--token");
+    const token = await root(
+      "access",
+      "add",
+      "nightly-restart",
+      "--role",
+      "editor",
+      "-n",
+      "shop",
+      "--token",
+      "--expires=1d",
+    );
     const editor = (words: readonly string[], input?: string) => run(command(words), envOf(tokens.ci), input);
     const manifest = join(import.meta.dir, "../../examples/vm-operations/nightly-restart.yaml");
     const before = lab.fleet.containers("web").map(({ container }) => container);
@@ -253,7 +263,9 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
       const clientsOf = (token: string) =>
         new KubernetesClients({ url, certificate, token: token.trim() }, "shop", lab.asClient());
       editor = clientsOf(tokens.ci);
-      viewer = clientsOf(await root("access", "add", "guest", "--role", "viewer", "-n", "shop", "--token"));
+      viewer = clientsOf(
+        await root("access", "add", "guest", "--role", "viewer", "-n", "shop", "--token", "--expires=1d"),
+      );
       for (const machine of lab.fleet.machines)
         await waitFor(`${machine} serves the Kubernetes API`, async () => {
           const { out, errors } = await lab.curlAt(machine, url);

@@ -37,7 +37,7 @@ const publicClient = "198.51.100.7";
 const wait = "trap 'exit 0' TERM; while :; do sleep 3600 & wait $!; done";
 const stateCommands = [
   "store set notes colour blue",
-  "access add ann --role viewer",
+  "access add ann --role viewer -A",
   "namespace quota office --replicas 7",
 ];
 const untouched = ["web", "open", "store", "again", "notes", "shop-db", "shop-web"];

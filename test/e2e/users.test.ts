@@ -140,7 +140,7 @@ describe.skipIf(missing.length > 0)("users on the machines", () => {
   });
 
   test("the sockets are recreated after the agent is killed, except for an account removed meanwhile", async () => {
-    await fleet.text("n1", "access", "add", "eve", "--role", "viewer");
+    await fleet.text("n1", "access", "add", "eve", "--role", "viewer", "-A");
     await untilSockets("n2", socket("ann"), socket("bob"), socket("eve"));
     for (const pid of fleet.agentPids("n2")) process.kill(pid, "SIGKILL");
     writeFileSync(passwd("n2"), root + account("ann", uids.ann) + account("bob", uids.bob));

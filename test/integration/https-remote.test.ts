@@ -31,7 +31,8 @@ const socketPath = join(
   readdirSync(at("api")).find((one) => one.startsWith("gate")) ?? "",
   "muster.sock",
 );
-const tokenFor = async (text: string) => (await node.muster(`access add ${text} --token`)).out.trim();
+const tokenFor = async (text: string) =>
+  (await node.muster(`access add ${text} --token --expires 1d`)).out.trim();
 const token = await tokenFor("ci --role editor -n shop");
 mkdirSync(at("run"));
 
@@ -191,7 +192,7 @@ test.each(["logs -f web", "attach web"])("%s exits when its token is revoked", a
   });
   ends.push(() => spy.mockRestore());
   const running = muster(url, text, {
-    env: { MUSTER_TOKEN: await tokenFor("brief --role editor") },
+    env: { MUSTER_TOKEN: await tokenFor("brief --role editor -A") },
     wrote: resolve,
   });
   await hasBegun;

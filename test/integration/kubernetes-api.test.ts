@@ -19,7 +19,7 @@ const logger: Logger = { debug: quiet, info: quiet, warn: quiet, error: quiet, c
 const node = await createMemoryNode({ listen: { programs: { directory, logger } } });
 await node.muster("run web --name server -n muster --api fleet --wait");
 const tokenOf = async (words: string): Promise<string> =>
-  (await node.muster(`access add ${words} --token`)).out.trim();
+  (await node.muster(`access add ${words} --token --expires 1d`)).out.trim();
 const editor = await tokenOf("ci --role editor -n shop");
 const server = serveWithTokens({
   host: "k8s.example.org",
@@ -305,7 +305,7 @@ test("a new token replaces an idle session, but none that has a watch", async ()
   const watches = new AbortController();
   const responses: Response[] = [];
   for (let index = 0; index < sessionLimits.count; index++) {
-    const token = await tokenOf(`user${index} --role viewer`);
+    const token = await tokenOf(`user${index} --role viewer -A`);
     responses.push(
       await open("GET", `${deployments}?watch=true`, undefined, { token, signal: watches.signal }),
     );

@@ -28,7 +28,7 @@ async function must(words: string): Promise<string> {
   return out;
 }
 const tokenOf = async (words: string): Promise<string> =>
-  defined(/muster_\w{64}/.exec(await must(`access add ${words} --token`))?.[0], "a token");
+  defined(/muster_\w{64}/.exec(await must(`access add ${words} --token --expires 1d`))?.[0], "a token");
 
 await must("run web --name proxy -n muster --api fleet --wait");
 await must("run web --name web -n shop --wait");
@@ -217,7 +217,7 @@ test("each client sees only its own state, with commands that target the public 
 });
 
 test("revoking a token closes its page, stream and session, and no others", async () => {
-  const token = await tokenOf("leaver --role editor");
+  const token = await tokenOf("leaver --role editor -A");
   const [page, other] = [openPage(token), openPage(viewer)];
   await Promise.all([page.first("whole"), other.first("whole")]);
   const stream = await ask(token, "/v1/deployments/shop/web/events?follow=true");

@@ -110,8 +110,8 @@ async function fillVersion3(lab: Lab): Promise<void> {
   await muster("runs begin report --wait");
   await muster("store set notes colour blue");
   await lab.withInput("sealed", "store", "set", "notes", "key", "--secret", "--file", "-", "-n", "office");
-  await muster("access add ci --role editor --token");
-  await muster("access add ann --role viewer");
+  await muster("access add ci --role editor -A --token --expires never");
+  await muster("access add ann --role viewer -A");
   await muster("namespace quota office --replicas 7");
 }
 
@@ -188,7 +188,7 @@ async function fillVersion5(lab: Lab): Promise<void> {
  */
 async function fillVersion6(lab: Lab, scratch: string): Promise<void> {
   const muster = (words: string, ...more: readonly string[]) => lab.on("n1", ...words.split(" "), ...more);
-  await muster("access add previews --role editor -n pr-* --token");
+  await muster("access add previews --role editor -n pr-* --token --expires never");
   await muster("namespace quota pr-* --replicas 4");
   await Bun.write(join(scratch, "seed/word"), "imported\n");
   await muster("volume import seed/volume:pages", join(scratch, "seed"));

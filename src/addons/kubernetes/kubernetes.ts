@@ -13,7 +13,7 @@ export const kubernetes: Addon = {
     const host = hostIn(values);
     return [
       ...(await siteHints(host, client)),
-      "next: create a token with muster access add NAME --role editor --token > token",
+      "next: create a token with muster access add NAME --role editor -n NAMESPACE --token --expires 90d > token",
       "next: add the fleet to your kubeconfig, on any computer that has the file token:",
       `  kubectl config set-cluster ${host} --server https://${host}`,
       `  kubectl config set-credentials ${host} --token "$(cat token)"`,

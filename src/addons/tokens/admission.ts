@@ -47,7 +47,7 @@ export class TokenHolders<Holder extends TokenHolder> {
       throw new ProblemError({
         code: "unauthorized",
         message: token === undefined ? "this request has no token" : "the token is malformed or incomplete",
-        next: "an operator can create one with muster access add NAME --role ROLE --token",
+        next: "an operator can create one with muster access add NAME --role ROLE -n NAMESPACE --token --expires 90d",
       });
     const digest = digestOf(token);
     const known = this.#known.get(digest);

@@ -17,7 +17,7 @@ export const ui: Addon = {
     const host = hostIn(values);
     return [
       ...(await siteHints(host, client)),
-      `next: create a token with muster access add NAME --role viewer --token, and open https://${host}/#TOKEN`,
+      `next: create a token with muster access add NAME --role viewer -n NAMESPACE --token --expires 90d, and open https://${host}/#TOKEN`,
       `next: with a token in $MUSTER_TOKEN, you can run this on any computer: muster --host https://${host} ps`,
     ].join("\n");
   },

@@ -15,7 +15,7 @@ const output = async (text: string): Promise<string> => (await node.muster(`acce
 
 test("each response shows the new access and the previous access", async () => {
   expect(await output("ls")).toBe("only root has access\n");
-  expect(await output("add ann --role viewer")).toBe("ann has the viewer role in all namespaces\n");
+  expect(await output("add ann --role viewer -A")).toBe("ann has the viewer role in all namespaces\n");
   expect(await output("add ann --role editor -n shop --namespace=blog -nshop")).toBe(
     "ann has the editor role in blog, shop (had the viewer role in all namespaces)\n",
   );
@@ -41,7 +41,7 @@ test("a user who stops being an editor of a namespace with pod tokens causes a n
   expect(await notesOf("rm ann")).toContain(
     "muster remove shop/pod-api\n  muster document rm muster/pod-api.shop\n  muster add pod-api -n shop\n",
   );
-  await notesOf("add bob --role viewer");
+  await notesOf("add bob --role viewer -A");
   expect(await notesOf("rm bob")).toBe("");
 });
 
@@ -58,15 +58,42 @@ test("MUSTER_NAMESPACE is neither used for a grant nor silently ignored", async 
   expect((await add("viewer -A")).out).toStartWith("ann has the viewer role in all namespaces");
 });
 
+test("the API refuses a grant without a scope, and a token without a lifetime", async () => {
+  const client = new MusterClient(node.socketPath);
+  const editor = { name: "ci", role: "editor" } as const;
+  for (const [body, reason] of [
+    [editor, "allNamespaces"],
+    [{ ...editor, allNamespaces: false }, "allNamespaces"],
+    [{ ...editor, allNamespaces: true, namespaces: ["shop"] }, "allNamespaces"],
+    [{ ...editor, namespaces: ["shop"], token: true }, "ttlMs"],
+  ] as const)
+    expect(await client.grantAccess(body).catch(String)).toContain(reason);
+  expect(node.agent.access.current()).toEqual([]);
+  expect((await client.grantAccess({ ...editor, allNamespaces: true })).grant?.namespaces).toBeUndefined();
+  expect((await client.grantAccess({ name: "olga", role: "operator" })).changed).toBe(true);
+});
+
+test("a token's expiry changes only with --expires", async () => {
+  const tokenAfter = async (text: string) => {
+    expect(await node.muster(`access add ci --role ${text}`)).toMatchObject({ code: 0 });
+    return node.agent.access.current()[0]?.token;
+  };
+  const first = await tokenAfter("viewer -n shop --token --expires 1h");
+  expect(first?.expiresMs).toBeNumber();
+  expect(await tokenAfter("editor -A")).toEqual(first);
+  expect(await tokenAfter("editor -A --expires never")).toEqual({ sha256: first?.sha256 ?? "" });
+  expect(await tokenAfter("editor -A --token --expires never")).toEqual({ sha256: expect.any(String) });
+});
+
 const tooMany = Array.from({ length: grantNamespacesMax + 1 }, (_, at) => `-n team-${at}`).join(" ");
 
 test("a rejected request gives the reason and changes nothing", async () => {
   await output("add ann --role viewer -n shop");
   const before = node.agent.access.current();
   const refusals = {
-    "add root --role viewer": "root may always do everything",
-    "add ../ann --role viewer": "the name of an account has",
-    [`add ${"a".repeat(33)} --role viewer`]: "1 to 32",
+    "add root --role viewer -A": "root may always do everything",
+    "add ../ann --role viewer -A": "the name of an account has",
+    [`add ${"a".repeat(33)} --role viewer -A`]: "1 to 32",
     "add ann": "--role",
     "add ann --role admin": "viewer, editor, operator",
     "add ann --role operator -n shop": "cannot be limited to namespaces",
@@ -74,6 +101,10 @@ test("a rejected request gives the reason and changes nothing", async () => {
     "add ann --role editor -n shop,blog": "is not a name",
     "add ann --role editor -n shop -A": "cannot be used together",
     [`add ann --role editor ${tooMany}`]: "1 to 32 namespaces, not 33",
+    "add ann --role viewer": "add -n NAMESPACE, or -A",
+    "add ann --role editor": "add -n NAMESPACE, or -A",
+    "add ci --role operator --token": "add --expires",
+    "add ann --role viewer -n shop --expires never": "only tokens can expire",
     "rm ann -n shop": "does not accept -n",
     "rm anne": "users with access: ann",
   };
@@ -93,7 +124,7 @@ test("a full access list accepts no new user, but grants can still be changed an
     access: names.slice(0, usersMax).map((name) => ({ name, role: "viewer", sinceMs: 0, by: "root" })),
     takenBack: names.slice(usersMax),
   });
-  const refusal = async (name: string) => (await node.muster(`access add ${name} --role editor`)).errors;
+  const refusal = async (name: string) => (await node.muster(`access add ${name} --role editor -A`)).errors;
   expect(await refusal("p3000")).toContain("500 users have access");
   expect(await refusal("p1")).toBe("");
   await output("rm p0");

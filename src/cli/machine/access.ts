@@ -35,27 +35,37 @@ export function registerAccess(program: Program, context: CliContext): void {
     )
     .argument("<name>", "the user's account name on the machines, or a name for the token")
     .requiredOption("--role <role>", `one of ${roles.join(", ")}`, flag(parseRole))
-    .option(
-      "-A, --all-namespaces",
-      "grant access to all namespaces, including future ones (the default without -n)",
-    )
+    .option("-A, --all-namespaces", "grant access to all namespaces, including future ones")
     .option(
       "--token",
       "create a token for a user without an account; it is printed once and revokes the previous token",
     )
-    .option("--expires <duration>", "lifetime of the token, such as 90d", flag(parseTtl))
+    .option(
+      "--expires <duration>",
+      "lifetime of the token, such as 90d, or never; required with --token",
+      flag(parseTtl),
+    )
     .action(async (name, { role, allNamespaces, token, expires }, command) => {
       const flags = command.optsWithGlobals();
       if (allNamespaces === true && typed.length > 0)
         throw usageFailure("-A and -n cannot be used together", "use only one of them");
-      if (allNamespaces !== true && typed.length === 0 && role !== "operator") refuseInherited(context);
+      if (allNamespaces !== true && typed.length === 0 && role !== "operator")
+        throw usageFailure(
+          `the ${role} role needs its namespaces on the command line`,
+          `add -n ${context.env["MUSTER_NAMESPACE"] || "NAMESPACE"}, or -A for all namespaces`,
+        );
+      if (token === true && expires === undefined)
+        throw usageFailure(
+          "a new token needs a lifetime",
+          "add --expires with a duration such as 90d, or --expires never",
+        );
       const client = connect(flags, context);
       const change = await client.grantAccess({
         name,
         role,
         ...(typed.length === 0 ? {} : { namespaces: typed }),
         ...(token && { token }),
-        ...omitUndefined({ ttlMs: expires }),
+        ...omitUndefined({ allNamespaces, ttlMs: expires }),
       });
       // Standard output contains only the token, so that it can be piped.
       await show(context, flags, change, () => (token ? `${change.token}\n` : formatChange(change)));
@@ -100,20 +110,8 @@ function parseRole(text: string): Outcome<Role, string> {
   return role === undefined ? refused(`is not one of ${roles.join(", ")}`) : ok(role);
 }
 
-/**
- * Throws if MUSTER_NAMESPACE is set. Without `-n`, a grant covers all namespaces, but a user who has set the
- * variable would expect the grant to cover only the variable's namespace.
- */
-function refuseInherited({ env }: CliContext): void {
-  const inherited = env["MUSTER_NAMESPACE"] ?? "";
-  if (inherited === "") return;
-  throw usageFailure(
-    "$MUSTER_NAMESPACE is set, but muster access add does not use it: the namespaces must be given on the command line",
-    `add -n ${inherited}, or -A for all namespaces`,
-  );
-}
-
-function parseTtl(text: string): Outcome<number, string> {
+function parseTtl(text: string): Outcome<number | "never", string> {
+  if (text === "never") return ok(text);
   const duration = parseDuration(text);
   if (!duration.ok || (duration.value >= tokenTtlMsMin && duration.value <= tokenTtlMsMax)) return duration;
   return refused(`is not between ${formatDuration(tokenTtlMsMin)} and ${formatDuration(tokenTtlMsMax)}`);

@@ -81,8 +81,9 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster resolve -n shop 2.web --json",
   ],
   access: [
-    "muster access add ann --role viewer",
+    "muster access add ann --role viewer -A",
     "muster access add bob --role editor -n shop -n blog",
+    "muster access add ci --role editor -n shop --token --expires 90d",
     "muster access ls",
     "muster access rm ann",
   ],

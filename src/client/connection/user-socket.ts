@@ -37,7 +37,7 @@ export function withOwnSocket(problem: ReportedProblem, path: string, env: Envir
   const socket = lstatIfExists(path);
   const help =
     accountNameError(name) === undefined
-      ? `an operator can run: muster access add ${name} --role viewer`
+      ? `an operator can run: muster access add ${name} --role viewer -n NAMESPACE`
       : "ask an operator for an account that can be given access";
   if (socket === undefined)
     return {

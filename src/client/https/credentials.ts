@@ -8,7 +8,8 @@ import { CommandFailure } from "../failures.ts";
 
 type Env = Readonly<Record<string, string | undefined>>;
 
-export const newTokenHint = "an operator can create one: muster access add NAME --role ROLE --token";
+export const newTokenHint =
+  "an operator can create one: muster access add NAME --role ROLE -n NAMESPACE --token --expires 90d";
 
 /**
  * Returns `$MUSTER_TOKEN`, or throws CommandFailure. Messages never quote the variable's value, because the

@@ -67,7 +67,7 @@ export function notForwarded(
   const allow =
     "sshd needs AllowTcpForwarding and AllowStreamLocalForwarding (yes or local) and no DisableForwarding, and a key with restrict needs port-forwarding";
   const start = "start the agent on that machine with systemctl start muster or muster up";
-  const give = `an operator can grant access with muster access add ${user} --role viewer`;
+  const give = `an operator can grant access with muster access add ${user} --role viewer -n NAMESPACE`;
   const isOwn = host.socketPath === undefined && user !== "root";
   switch (state) {
     case "listening":

@@ -16,8 +16,8 @@ export interface Grant extends Omit<Caller, "program" | "through"> {
 export interface GrantRequest extends Pick<Grant, "name" | "role" | "namespaces"> {
   /** Creates a new token that replaces any previous one. If unset, an existing token is kept. */
   readonly token?: boolean;
-  /** The token's lifetime. */
-  readonly ttlMs?: number;
+  /** The token's lifetime. If unset, an existing token keeps its expiry. */
+  readonly ttlMs?: number | "never";
 }
 
 /** The fleet's complete access data, as also stored in a backup. */

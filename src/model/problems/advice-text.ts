@@ -188,7 +188,7 @@ function argumentsOf(advice: Advice): readonly string[] {
         name,
         "--role",
         role,
-        ...(namespaces ?? []).flatMap((namespace) => ["-n", quoteSelector(namespace)]),
+        ...(namespaces?.flatMap((one) => ["-n", quoteSelector(one)]) ?? (role === "operator" ? [] : ["-A"])),
       ];
     }
     case "find-deployment":

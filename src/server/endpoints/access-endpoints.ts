@@ -5,9 +5,10 @@ import { tokenTtlMsMax, tokenTtlMsMin } from "../../model/permissions/token.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { choice, expected } from "../../manifest/schemas/text-schemas.ts";
 import { selectorSchema } from "../requests/request-schemas.ts";
-import { text, integerInRange } from "../requests/body-values.ts";
+import { flag, text, integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
-import { valueOf } from "../../model/problems/problem.ts";
+import type { GrantRequest } from "../../model/permissions/access.ts";
+import { ProblemError, valueOf } from "../../model/problems/problem.ts";
 
 export const accessEndpoints = [
   endpoint({
@@ -23,20 +24,25 @@ export const accessEndpoints = [
     method: "POST",
     path: "/v1/access",
     needs: "operate",
-    summary:
-      "Grant a role to a user or token, replacing the previous grant; without namespaces it applies to all",
+    summary: "Grant a role to a user or token, replacing the previous grant",
     takes: body(
       closedObject({
         name: text,
         role: choice(roles),
         namespaces: v.exactOptional(v.array(selectorSchema, expected('a list such as ["shop", "pr-*"]'))),
-        token: v.exactOptional(v.boolean(expected("true or false"))),
-        ttlMs: v.exactOptional(integerInRange(tokenTtlMsMin, tokenTtlMsMax)),
+        allNamespaces: v.exactOptional(flag),
+        token: v.exactOptional(flag),
+        ttlMs: v.exactOptional(
+          v.union(
+            [integerInRange(tokenTtlMsMin, tokenTtlMsMax), v.literal("never")],
+            expected('a number or "never"'),
+          ),
+        ),
       }),
     ),
     response: json("accessChange", { status: 201 }),
     handle: async ({ api, caller, given, isGivenUp }) =>
-      valueOf(await api.access.add(given, { by: caller.name, isGivenUp })),
+      valueOf(await api.access.add(explicitGrant(given), { by: caller.name, isGivenUp })),
   }),
   endpoint({
     method: "DELETE",
@@ -48,3 +54,17 @@ export const accessEndpoints = [
     handle: async ({ api, given, isGivenUp }) => valueOf(await api.access.remove(given.name, { isGivenUp })),
   }),
 ] as const;
+
+/** Returns the requested grant. Throws ProblemError if the request omits its scope, or a new token's lifetime. */
+function explicitGrant({
+  allNamespaces,
+  ...wanted
+}: GrantRequest & { allNamespaces?: boolean }): GrantRequest {
+  const refusal = (message: string) => new ProblemError({ code: "invalid-request", message });
+  const isForAll = allNamespaces ?? (wanted.role === "operator" && wanted.namespaces === undefined);
+  if (isForAll === (wanted.namespaces !== undefined))
+    throw refusal('a grant needs either "namespaces" or "allNamespaces": true');
+  if (wanted.token === true && wanted.ttlMs === undefined)
+    throw refusal('a new token needs "ttlMs": a number of milliseconds, or "never"');
+  return wanted;
+}

@@ -109,7 +109,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "POST /v1/nodes/labels": { body: { node: "absent" } },
     "POST /v1/invites": { body: { ttlMs: 60_000 } },
     "DELETE /v1/invites": { query: "invite=00000000" },
-    "POST /v1/access": { body: { name: "ann", role: "viewer" } },
+    "POST /v1/access": { body: { name: "ann", role: "viewer", allNamespaces: true } },
     "DELETE /v1/access": { query: "name=absent" },
     "POST /v1/down": { body: { keep: true, halt: true }, isInvalid: true },
     "POST /v1/namespaces/NAMESPACE/quota-plan": { body: { declared: [] } },

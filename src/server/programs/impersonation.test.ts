@@ -47,13 +47,13 @@ const web = { namespace: "shop", name: "web" };
 const socketOf = (name: string): string =>
   join(directory, readdirSync(directory).find((one) => one.startsWith(`${name}-0-`)) ?? "", "muster.sock");
 const tokenFor = async (name: string, more = "--role editor -n shop"): Promise<string> =>
-  (await must(`access add ${name} ${more} --token`)).trimEnd();
+  (await must(`access add ${name} --token --expires never ${more}`)).trimEnd();
 const holder = (token: string) => new MusterClient(tokenConnector(socketOf("gate"), token));
 const ask = (token: string, path = "/v1/self", init: BunFetchRequestInit = {}) =>
   fetch(`http://muster${path}`, { unix: socketOf("gate"), headers: { [tokenHeader]: token }, ...init });
 
 test("a token is shown once, has its grant's name and permissions, and is never stored or logged", async () => {
-  const { out, errors } = await node.muster("access add ci --role editor -n shop --token");
+  const { out, errors } = await node.muster("access add ci --role editor -n shop --token --expires never");
   const token = out.slice(0, -1);
   expect(token).toMatch(tokenPattern);
   expect(errors).toBe("ci has the editor role in shop, with this token. It is shown only once\n");
@@ -73,18 +73,18 @@ test("a token is shown once, has its grant's name and permissions, and is never 
 
 test("repeating access add keeps or replaces the token, and reports which", async () => {
   const first = await tokenFor("again");
-  expect(await must("access add again --role viewer")).toContain("the token is unchanged");
+  expect(await must("access add again --role viewer -A")).toContain("the token is unchanged");
   expect(await holder(first).self()).toMatchObject({ role: "viewer" });
-  const { out, errors } = await node.muster("access add again --role viewer --token");
+  const { out, errors } = await node.muster("access add again --role viewer -A --token --expires 1h");
   expect(errors).toContain("the previous token is revoked");
   expect([(await ask(first)).status, (await ask(out.trim())).status]).toEqual([401, 200]);
-  await must("access add ann --role viewer");
+  await must("access add ann --role viewer -A");
   for (const text of [`access rm ${first}`, `ps ${first} ${first}`, `--host ${first} ps`])
     expect((await node.muster(text)).errors).not.toContain(first.slice(10, 30));
   for (const [text, reason] of [
-    ["ann --role viewer --token", "already has access as an account"],
-    ["ann --role viewer --expires 1h", "only tokens can expire"],
-    ["new --role viewer --token --expires 0", "is not between 1s"],
+    ["ann --role viewer -A --token --expires 1h", "already has access as an account"],
+    ["ann --role viewer -A --expires 1h", "only tokens can expire"],
+    ["new --role viewer -A --token --expires 0", "is not between 1s"],
   ] as const)
     expect(await node.muster(`access add ${text}`)).toMatchObject({
       out: "",
@@ -94,7 +94,7 @@ test("repeating access add keeps or replaces the token, and reports which", asyn
 
 test("a token is accepted only from api: fleet, and its name is not an account", async () => {
   const token = await tokenFor("bob", "--role operator");
-  await must("access add zoe --role viewer");
+  await must("access add zoe --role viewer -A");
   await waitFor("zoe has a socket", async () => readdirSync(users).find((one) => one === "zoe.sock"));
   expect(readdirSync(users)).not.toContain("bob.sock");
   for (const unix of [node.socketPath, socketOf("reader"), join(users, "zoe.sock")])
@@ -126,7 +126,7 @@ test("revoking a token ends its streams, sessions and pending requests, and no o
   const writer = writable.getWriter();
   const slow = ask(token, "/v1/deployments/shop/shell/scale", { method: "PUT", body: readable });
   await writer.write(Buffer.from('{"replicas":'));
-  await must("access add stays --role editor");
+  await must("access add stays --role editor -A");
   await must("access rm goes");
   void writer.write(Buffer.from("0}")).then(() => writer.close());
   expect((await slow).status).toBe(401);
@@ -167,12 +167,14 @@ test("uploads and downloads are aborted when their token is revoked", async () =
 });
 
 test("an expired token ends its streams and cannot be extended", async () => {
-  const token = await tokenFor("brief", "--role viewer --expires 1h");
+  const token = await tokenFor("brief", "--role viewer -A --expires 1h");
   const watch = await ask(token, "/v1/watch");
-  await must("access add brief --role viewer --expires 2s");
+  await must("access add brief --role viewer -A --expires 2s");
   expect(await watch.text()).toContain("has expired");
   expect((await ask(token)).status).toBe(401);
-  expect((await node.muster("access add brief --role viewer --expires 1h")).errors).toContain("has expired");
+  expect((await node.muster("access add brief --role viewer -A --expires 1h")).errors).toContain(
+    "has expired",
+  );
 });
 
 test("an agent that has not loaded the grants yet does not report a token as unknown", () => {

@@ -55,7 +55,7 @@ function TokenForm({ first }: { readonly first: Problem | undefined }) {
       </form>
       <p class="muted">
         An operator of the fleet can create one:{" "}
-        <Command text="muster access add NAME --role viewer --token" />
+        <Command text="muster access add NAME --role viewer -n NAMESPACE --token --expires 90d" />
       </p>
     </main>
   );

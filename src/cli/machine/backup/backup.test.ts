@@ -212,7 +212,7 @@ test("an own secret of 1 MiB survives a backup and restore", async () => {
 test("the backup lists current and revoked users, and omits the field if there never were any", async () => {
   await backup(file);
   expect(readFileSync(file, "utf8")).not.toContain('"people"');
-  for (const text of ["add ann --role editor -n shop", "add bob --role viewer", "rm bob"])
+  for (const text of ["add ann --role editor -n shop", "add bob --role viewer -A", "rm bob"])
     await node.muster(`access ${text}`);
   expect((await backup(`${file} --force`)).out).toContain("with the access of 1 user");
   expect(readBackup(readFileSync(file), file, undefined).people).toEqual({

@@ -143,7 +143,7 @@ export class Access implements AccessApi {
     given: GrantRequest,
     options: { readonly by: string } & WaitingClient,
   ): Promise<Outcome<AccessChange, Problem>> {
-    const { name, role } = given;
+    const { name, role, ttlMs } = given;
     const namespaces = given.namespaces && normalizeSelectors(given.namespaces);
     const right = { role, ...omitUndefined({ namespaces }) };
     const wanted = { name, ...right };
@@ -160,7 +160,9 @@ export class Access implements AccessApi {
       given.token === true ? tokenPrefix + this.#ports.entropy.bytes(tokenBytes).toHex() : undefined;
     const tokenHash = newToken === undefined ? before?.token : { sha256: sha256Hex(newToken) };
     const token =
-      tokenHash && given.ttlMs !== undefined ? { ...tokenHash, expiresMs: nowMs + given.ttlMs } : tokenHash;
+      tokenHash && ttlMs !== undefined
+        ? { sha256: tokenHash.sha256, ...(ttlMs !== "never" && { expiresMs: nowMs + ttlMs }) }
+        : tokenHash;
     const isSame = before !== undefined && isSamePermission(before, wanted) && token === before.token;
     // A token's remaining lifetime is counted from `sinceMs`, and must not grow when a clock goes back.
     const earliestMs = token?.expiresMs !== undefined && token === before?.token ? before.sinceMs : nowMs;
@@ -371,6 +373,6 @@ function permissionProblem({ role, namespaces }: Caller): Problem | undefined {
   return {
     code,
     message: `a grant must list 1 to ${grantNamespacesMax} namespaces, not ${namespaces.length}`,
-    next: "omit the list to grant access to all namespaces",
+    next: "use a pattern, or grant access to all namespaces",
   };
 }
