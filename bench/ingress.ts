@@ -4,7 +4,8 @@
  * to the same backend replica.
  *
  * The workloads are GETs, POSTs of 1 KiB and uploads (PUT) of 1 MiB. The ingress opens a new backend
- * connection for each upload, and the other proxies do not. The exit code is 1 if a ratio is below its minimum.
+ * connection for each request with a body, and the other proxies do not. The exit code is 1 if a ratio is
+ * below its minimum.
  *
  * Run as root: `bun bench/ingress.ts [--rounds 30] [--seconds 1] [--only get|post|upload]`.
  */
@@ -40,7 +41,7 @@ interface Workload {
 
 const workloads: readonly Workload[] = [
   { name: "get", method: "GET", bodyBytes: 0, minRatio: 0.9 },
-  { name: "post", method: "POST", bodyBytes: 1024, minRatio: 0.8 },
+  { name: "post", method: "POST", bodyBytes: 1024 },
   { name: "upload", method: "PUT", bodyBytes: 1024 * 1024 },
 ].filter(({ name }) => name === (values.only ?? name));
 if (workloads.length === 0) throw new Error("--only takes get, post or upload");

@@ -11,7 +11,6 @@ import { isLong, rounds } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { mustRun } from "./binary.ts";
 import { IngressLab, missingForIngress, proxyByHand, selfSigned, defaultProxyTag } from "./ingress-lab.ts";
-import { privatePoolMs } from "../../src/addons/ingress/haproxy/client-pools.ts";
 import { linesOf, siteManifest, visitsDuring } from "./ingress/client-load.ts";
 
 const missing = missingForIngress();
@@ -87,11 +86,7 @@ describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
         await lab.untilServed(second, machines);
       },
     );
-    // A keep-alive client may have a private pool with a connection to the dead machine.
-    const fresh = failures.filter(
-      ({ beganMs, way, what }) =>
-        beganMs >= diedMs + (way !== "fresh" && /POST.* 502/.test(what) ? privatePoolMs : 0),
-    );
+    const fresh = failures.filter(({ beganMs }) => beganMs >= diedMs);
     console.log(
       `${JSON.stringify(done)}; ${failures.length - fresh.length} lost under way; slowest ${Math.round(longestMs)} ms`,
     );

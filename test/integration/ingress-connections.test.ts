@@ -6,6 +6,7 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
 import { selfSigned } from "../../src/addons/tokens/self-signed.ts";
 import { freePorts } from "../contract/free-port.ts";
+import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { DrivenHaproxy } from "./driven-haproxy.ts";
 import { canRun } from "./machine-needs.ts";
@@ -14,7 +15,7 @@ import { RawHttp2, Received } from "./raw-http.ts";
 const hasHaproxy = canRun("ingress proxy connections", ["haproxy"]);
 
 describe.skipIf(!hasHaproxy)("connections to replicas", () => {
-  const [port = 0, securePort = 0, h2cPort = 0] = freePorts(3);
+  const [port = 0, securePort = 0, h2cPort = 0, carelessPort = 0] = freePorts(4);
   const connections: Received[] = [];
   const servers: Server[] = [];
   let proxy: DrivenHaproxy;
@@ -22,7 +23,7 @@ describe.skipIf(!hasHaproxy)("connections to replicas", () => {
 
   /**
    * Responds to every request line immediately, even to one inside a body. `/wait` gets no response,
-   * `/events` an endless response, and `/flaky` a response every second time.
+   * `/events` an endless response, and `/flaky` a response every second time. `/crash` closes the connection.
    */
   function replica(socket: Socket): void {
     const respond = (_: Received, added: string): void => {
@@ -35,10 +36,33 @@ describe.skipIf(!hasHaproxy)("connections to replicas", () => {
         );
       if (path === "/flaky" && (failures += 1) % 2 === 1) socket.destroy();
       else if (path === "/flaky") socket.write("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nagain");
+      if (path === "/crash") socket.destroy();
       if (path === "/events") socket.write("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n");
     };
     connections.push(new Received(socket, respond));
   }
+
+  /** The request lines that `carelessReplica` has parsed, and its connections. */
+  const careless = { lines: [] as string[], connections: [] as Received[] };
+
+  /**
+   * Reads no request body, and so parses a body as the next request. Like Python's http.server, the replica
+   * stops after a request whose first Connection header is `close`.
+   */
+  function carelessReplica(socket: Socket): void {
+    let parsed = 0;
+    const respond = ({ text }: Received): void => {
+      for (const head of text.split("\r\n\r\n").slice(parsed, -1)) {
+        if (socket.writableEnded) return;
+        parsed += 1;
+        careless.lines.push(head.slice(0, head.indexOf(" HTTP/")));
+        socket.write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok");
+        if (/^connection: (.*)/im.exec(head)?.[1] === "close") socket.end();
+      }
+    };
+    careless.connections.push(new Received(socket, respond));
+  }
+
   const connectionOf = (mark: string) =>
     waitFor(`${mark} has reached the replica`, () =>
       connections.find(({ text }) => text.includes(`?${mark} `)),
@@ -59,7 +83,6 @@ describe.skipIf(!hasHaproxy)("connections to replicas", () => {
     agent.destroy();
   }
 
-  /** The replica must not see `Connection: close`: it would close with the body unread, and the reset would discard its response. */
   async function expectLastRequest(mark: string): Promise<void> {
     const connection = await connectionOf(mark);
     const rest = (): string => connection.text.split(`?${mark} `)[1] ?? "";
@@ -68,7 +91,7 @@ describe.skipIf(!hasHaproxy)("connections to replicas", () => {
       () => connection.isClosed || rest().includes("/page"),
     );
     expect(rest()).not.toContain("/page");
-    expect(rest()).not.toMatch(/^connection:.*close/im);
+    expect(rest()).toMatch(/^connection: close/im);
   }
 
   beforeAll(async () => {
@@ -79,6 +102,7 @@ describe.skipIf(!hasHaproxy)("connections to replicas", () => {
     servers.push(
       createServer(replica).listen(port, "127.0.0.1"),
       createTlsServer({ key: pem, cert: pem }, replica).listen(securePort, "127.0.0.1"),
+      createServer(carelessReplica).listen(carelessPort, "127.0.0.1"),
       h2c.listen(h2cPort, "127.0.0.1"),
     );
     proxy = new DrivenHaproxy();
@@ -88,6 +112,8 @@ describe.skipIf(!hasHaproxy)("connections to replicas", () => {
       { host: "https.test", port: securePort, protocol: "https", ...common },
       { host: "mixed.test", port, protocol: "h2c", ...common },
       { host: "limited.test", port, maxBody: "1Mi", ...common },
+      { host: "careless.test", port: carelessPort, ...common },
+      { host: "hasty.test", port, redirect: false, timeout: "1s" },
       { host: "h2c.test", port: h2cPort, protocol: "h2c", ...common },
     ]);
   });
@@ -202,6 +228,38 @@ describe.skipIf(!hasHaproxy)("connections to replicas", () => {
     expect(connection.text).toMatch(/^connection: upgrade\r$/im);
     socket.destroy();
   });
+
+  test("a request that is hidden in an unread body does not reach the replica as a request", async () => {
+    const hidden = "DELETE /hidden HTTP/1.1\r\nHost: admin.test\r\n\r\n";
+    const { socket, received } = plainRequest("");
+    const sent: string[] = [];
+    for (const method of ["POST", "PUT", "GET"])
+      for (const headers of ["", "Connection: other\r\n", "Connection: Upgrade\r\nUpgrade: other\r\n"]) {
+        const line = `${method} /open?${newMark()}`;
+        sent.push(line);
+        socket.write(
+          `${line} HTTP/1.1\r\nHost: careless.test\r\n${headers}Content-Length: ${hidden.length}\r\n\r\n${hidden}`,
+        );
+        await waitFor("the response has arrived", () => received.text.split("200 OK").length > sent.length);
+      }
+    socket.destroy();
+    await waitFor("the connections are closed", () => careless.connections.every(({ isClosed }) => isClosed));
+    expect(careless.lines).toEqual(sent);
+  });
+
+  test.each([
+    ["http.test/crash", 502],
+    ["limited.test/crash", 502],
+    ...(isLong ? [["hasty.test/wait", 504] as const] : []),
+  ] as const)(
+    "a POST to %s on a keep-alive connection gets %i, so that the client does not retry",
+    async (address, status) => {
+      const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+      await proxy.visit("http.test/page", { agent });
+      expect((await proxy.visit(address, { agent, body: "x" })).status).toBe(status);
+      agent.destroy();
+    },
+  );
 
   test("maxBody refuses a length that overflows 32 bits", async () => {
     for (const length of [2 ** 31, 2 ** 32 + 1]) {

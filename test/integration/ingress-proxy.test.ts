@@ -434,7 +434,7 @@ describe.skipIf(!hasHaproxy)("the ingress proxy", () => {
     other.destroy();
   });
 
-  test("GETs share a replica connection that POSTs do not use, for runtime and configured servers alike", async () => {
+  test("GETs share a replica connection and each POST gets a new one, for runtime and configured servers alike", async () => {
     for (const site of ["kept.test", { host: "kept.test", timeout: "55s" }]) {
       await serve([site], [3]);
       const agent = new Agent({ keepAlive: true, maxSockets: 1 });

@@ -11,7 +11,6 @@ import type { DeploymentName } from "../../model/ids.ts";
 import type { Route } from "../../model/watch/route.ts";
 import { hostsForwardingChallenges, nothingCertified, passedHosts } from "./certificates/challenges.ts";
 import { addedBytesOf } from "./haproxy/buffers.ts";
-import { privatePoolRules } from "./haproxy/client-pools.ts";
 import { backendRules, fixedBackends, flagKey, baseConfigOf, plainRules } from "./haproxy/configuration.ts";
 import type { ErrorPages } from "./haproxy/error-pages.ts";
 import { authRules, identityRules, verifierKey, verifierRules } from "./haproxy/forward-auth.ts";
@@ -137,12 +136,11 @@ export function claimsOf(
 
 export function desiredStateOf(facts: DesiredStateInputs): DesiredState {
   const { routes, owners, thumbprint, settings = proxySettingsOf({}) } = facts;
-  const isRestricted = restrictedPorts(facts.claims);
   const serving = servingClaims(owners, facts.claims);
   const identityOf = identityRulesOf(facts.claims, serving);
   const backends = [...serving]
     .filter(([owner]) => owner.site.kind !== "closed")
-    .map(([owner, claims]) => backendOf(owner, claims, routes, claims.some(isRestricted), identityOf(claims)))
+    .map(([owner, claims]) => backendOf(owner, claims, routes, identityOf(claims)))
     .toSorted(
       (a, b) => Number(b.key.includes("*")) - Number(a.key.includes("*")) || (a.key < b.key ? -1 : 1),
     );
@@ -181,21 +179,6 @@ export function desiredStateOf(facts: DesiredStateInputs): DesiredState {
       ]),
     ),
   };
-}
-
-/**
- * Returns a test for whether any site with rules for its requests leads to a claim's replica port. On a reused
- * connection, a client could hide a request in a body, which would escape those rules. An invalid site counts for all ports.
- */
-function restrictedPorts(claims: readonly Claim[]): (claim: Claim) => boolean {
-  const portOf = ({ deployment, site }: Claim): string =>
-    "port" in site ? `${deployment}:${site.port}` : deployment;
-  const hasRules = ({ site }: Claim): boolean =>
-    site.kind === "closed" ||
-    accessRestrictionsOf(site).length > 0 ||
-    (site.kind === "web" && (site.rateLimit !== undefined || site.requestHeaders.length > 0));
-  const ports = new Set(claims.filter(hasRules).map(portOf));
-  return (claim) => ports.has(portOf(claim)) || ports.has(claim.deployment);
 }
 
 /**
@@ -258,7 +241,6 @@ function backendOf(
   { deployment, site }: Claim,
   claims: readonly Claim[],
   routes: DesiredStateInputs["routes"],
-  hasRestrictedPort: boolean,
   identity: readonly string[],
 ): Backend {
   const route = claims.map((one) => routes.get(one.deployment)).find((one) => one?.waitMs !== undefined);
@@ -274,9 +256,6 @@ function backendOf(
   ];
   // `leastconn` ignores the weights of idle servers.
   if (weights !== undefined) rules.push("balance roundrobin");
-  // A private pool would override weights and cookies. It also needs a backup server, which a sleeping replica lacks.
-  else if (site.kind === "web" && !site.sticky && !maySleep && !hasRestrictedPort && identity.length === 0)
-    rules.push(...privatePoolRules);
   const group = `${auth ? authPrefix : ""}${digest(key, deployment, site.kind, accessRestrictionsOf(site), ...identity)}`;
   const members = claims.map((claim, index) => {
     const weight = weights?.[index];

@@ -10,14 +10,13 @@ import { pathEnd, type Cors } from "../../../model/ingress/site-values.ts";
 import type { Listening } from "../listening.ts";
 import { connectionLogRules, requestLogRules } from "./access-log.ts";
 import { bufferOptions, bufferSettings } from "./buffers.ts";
-import { privatePoolRules, takePoolRules } from "./client-pools.ts";
 import { errorPageSettings, pageOrText } from "./error-pages.ts";
 import { clientRules, forwardingRules, isHttps, toHttps } from "./forwarding.ts";
 import { forwardAuthFile } from "./forward-auth-script.ts";
 import { verifyFrontend } from "./forward-auth.ts";
 import { noResponseFile, noResponseRules } from "./no-response.ts";
 import { guesses, guessesRules, passwordRules } from "./passwords.ts";
-import { closeSilently, keywordSetting, poolRules } from "./pools.ts";
+import { keywordSetting, poolRules } from "./pools.ts";
 import { checkSettings, connectingOptions } from "./servers.ts";
 import type { ProxySettings } from "./settings.ts";
 import { aclOf, respondWith, section, when } from "./syntax.ts";
@@ -70,12 +69,12 @@ export function argumentsOf(directory: string, startFile: string): readonly stri
   return ["-W", "-db", "-S", `${directory}/${fileNames.master},mode,600`, "-f", startFile, "-f", directory];
 }
 
-export const plainRules: readonly string[] = [toHttps, ...noResponseRules, ...privatePoolRules];
+export const plainRules: readonly string[] = [toHttps, ...noResponseRules];
 
 /**
  * Backend settings for TCP mode. They override the options in the `defaults` section that require HTTP mode.
  */
-const tcpBackend = ["mode tcp", "retry-on conn-failure", `no ${closeSilently}`];
+const tcpBackend = ["mode tcp", "retry-on conn-failure"];
 
 export interface BaseConfigOptions {
   readonly directory: string;
@@ -124,7 +123,6 @@ function settingsSections({
       "option abortonclose",
       // Without this option, each reload resets the keep-alive connections.
       "option idle-close-on-response",
-      closeSilently,
     ]),
   ];
 }
@@ -176,7 +174,6 @@ export function baseConfigOf(options: BaseConfigOptions): string {
       ...clientRules(listening),
       ...routingRules(lookUp),
       ...challengeRules(lookUp),
-      ...takePoolRules,
       ...forwardingRules(listening),
       ...poolRules,
       `use_backend ${fixedBackends.successor} if { stopping } { str(${replacedKey}),${lookUp} -m found }`,

@@ -12,10 +12,7 @@
  * HAProxy cannot disable reuse per request, but it keeps idle connections in named pools. These requests use
  * a separate pool, which stays empty because they get `Connection: close`. HTTP/2 replicas neither get nor
  * need that header, because each request has its own stream.
- *
- * The exception is a small request that uses a private pool of its client (see client-pools.ts).
  */
-import { hasPrivatePool } from "./client-pools.ts";
 
 export const isIdempotent = "{ method GET HEAD OPTIONS PUT DELETE }";
 
@@ -25,19 +22,16 @@ export const isIdempotent = "{ method GET HEAD OPTIONS PUT DELETE }";
  */
 const hasBody = "{ req.hdr(content-length) -m reg [1-9] } or { req.hdr(transfer-encoding) -m found }";
 
-/** Frontend rules. `add-header`, unlike `set-header`, preserves a request's `Connection: upgrade`. */
+/** Frontend rules. */
 export const poolRules: readonly string[] = [
   `http-request disable-l7-retry unless ${isIdempotent}`,
-  `http-request set-var(txn.pool) var(txn.private,once) if ${hasPrivatePool} or !${isIdempotent} or ${hasBody}`,
-  `http-request add-header Connection close if { var(txn.pool) -m found } !${hasPrivatePool}`,
+  `http-request set-var(txn.pool) str(once) if !${isIdempotent} or ${hasBody}`,
+  // `add-header` preserves a request's `Connection: upgrade`.
+  `http-request add-header Connection close unless ${isIdempotent}`,
+  // A replica that leaves a body unread must not parse it as a request, which no rule has checked. The client's
+  // header is replaced, because some servers read only the first one.
+  `http-request set-header Connection close if ${hasBody}`,
 ];
-
-/**
- * Option for the `defaults` section. For a request with `Connection: close`, HAProxy closes the connection
- * but does not send that header to the replica. A replica that saw the header and responded before reading
- * the whole body would close its socket with unread data. The resulting TCP reset would discard the response.
- */
-export const closeSilently = "option http-pretend-keepalive";
 
 /**
  * HAProxy's default idle pool settings for a server in the configuration file. The settings must be explicit,

@@ -3,14 +3,13 @@
  *
  * Each replica gets two servers. The first has a health check, and is skipped while the check fails. The
  * second is a backup without a check, which HAProxy uses only while the checks of all replicas fail. Failed
- * checks therefore never leave a site without a server. The backup also holds the pools of client-pools.ts.
+ * checks therefore never leave a site without a server.
  *
  * A replica that may sleep gets one server without a check, because a check would wake the replica.
  */
 import { parseHost } from "../../../model/ingress/site-values.ts";
 import type { TlsSite, WebSite } from "../../../model/ingress/site.ts";
 import type { BackendStatus } from "../../../model/ingress/status.ts";
-import { privatePoolOptions } from "./client-pools.ts";
 import { idlePoolOptions, briefPoolOptions, poolOptions } from "./pools.ts";
 import { when } from "./syntax.ts";
 import { placeholderServer } from "./waiting.ts";
@@ -75,10 +74,9 @@ export function configuredServers({
 
 /** Returns the two servers of a replica that never sleeps. */
 export function withBackup({ name, options }: Server): readonly ConfiguredServer[] {
-  const backupOptions = options.replace(poolOptions, () => `${poolOptions} ${privatePoolOptions}`);
   return [
     { name, options: `${options} ${checkOptions}`, isChecked: true },
-    { name: `${name}_backup`, options: `${backupOptions} backup`, isChecked: false },
+    { name: `${name}_backup`, options: `${options} backup`, isChecked: false },
   ];
 }
 
