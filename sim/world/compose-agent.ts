@@ -208,6 +208,7 @@ export function composeAgent(world: SharedWorld, node: SimulatedNode, logger: Lo
         memoryBytes: 1_024 * mebibyte,
         memoryTotalBytes: 4_096 * mebibyte,
       }),
+      missingCgroupFeatures: node.readers?.missingCgroupFeatures ?? [],
       machineLoad: () => node.readers?.machineLoad?.(),
       filesystemUsage: async (path) => node.readers?.filesystemUsage?.(path),
       processMetrics: () => [],

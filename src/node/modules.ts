@@ -46,6 +46,8 @@ import { openData, type RegisteredVolumes } from "./containers/registered-volume
 import { MissingData } from "./containers/missing-data.ts";
 import { PeerImages } from "./images/peer-images.ts";
 import { StandbyCopies } from "./promises/admission/standby-copies.ts";
+import { unenforcedQuota } from "./promises/admission/unenforced-quota.ts";
+import { callNeedsOf } from "../model/deployment/template.ts";
 import { BlobSharing } from "./images/blob-sharing.ts";
 import { MetaGossip } from "./fleet/membership/meta-gossip.ts";
 import { Namespaces } from "./fleet/namespaces.ts";
@@ -331,6 +333,10 @@ export class Modules {
       finalRefusal: (terms) => volumeMoves.fence.postponed(terms),
     });
     awards.addAdmissionCheck({ refusal: (terms) => this.csi.refuseAward(terms) });
+    const quotaPorts = { ...this.ports, quotas: this.quotas };
+    awards.addAdmissionCheck({
+      refusal: (terms) => unenforcedQuota(quotaPorts, peers.self, callNeedsOf(terms)),
+    });
     if (network !== undefined) {
       awards.addAdmissionCheck({
         takenPorts: (deployment, ports) => network.portsOfOthers(deployment, ports),

@@ -49,6 +49,7 @@ export const schedulingRows = {
   "emulation-refused": "does not accept emulated VMs",
   "runtime-missing": "the runtime {runtime} is missing ({command:text} on a node shows what to install)",
   "vm-not-prepared": "the runtime vm is not set up (run {command:text} on a node)",
+  "quota-unenforced": "the kernel cannot enforce the {resource:text} limit of the namespace's quota",
   "shutting-down": "is shutting down",
   "node-stopping": "the node is leaving",
   "node-leaving": { stored: "is leaving the fleet", earlier: "leaves the fleet" },

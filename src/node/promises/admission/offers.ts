@@ -4,7 +4,7 @@ import type { PreparationResponse } from "../../../core/cohort/messages.ts";
 import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
 import { isFixed, type PromiseTableSummary, type TakenPort } from "../../../core/placement/promise-table.ts";
 import { quote } from "../../../core/placement/quote.ts";
-import type { DeploymentId, DeploymentName, PromiseId } from "../../../model/ids.ts";
+import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";
 import { ownImage } from "../../../model/images/own-image.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import { mayUseImage } from "../../../model/images/pull-access.ts";
@@ -56,8 +56,9 @@ import type { FailedDeployments } from "./failed-deployments.ts";
 import { isCause } from "../../../model/causes/parse.ts";
 import { runtimeKindOf } from "../../../model/runtimes/runtime-table.ts";
 import { missingDevice } from "./missing-device.ts";
+import { unenforcedQuota, type UnenforcedQuotaPorts } from "./unenforced-quota.ts";
 
-export interface OffersPorts extends PreparationsPorts {
+export interface OffersPorts extends PreparationsPorts, UnenforcedQuotaPorts {
   readonly promiseTable: {
     readonly awards: { portsOfOthers(deployment: string, ports: readonly PortSpec[]): readonly TakenPort[] };
     readonly failed: Pick<FailedDeployments, "retryForData">;
@@ -65,6 +66,7 @@ export interface OffersPorts extends PreparationsPorts {
     entries(): readonly PromiseEntryView[];
     get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
   };
+  readonly peers: { readonly self: NodeId };
   readonly images: ImageStore;
   readonly store: Pick<Store, "availableBytes">;
   readonly nodeImages: { readonly standby: StandbyImages };
@@ -97,8 +99,7 @@ export class Offers {
     const { images, floatingIps, promiseTable, clock } = this.#ports;
     if (request.hasData === true || request.guestVolumes !== undefined)
       promiseTable.failed.retryForData(request.deployment, clock.now());
-    const unfit =
-      this.#missingSubnet(request) ?? this.#missingDevice(request) ?? (await this.#missingMount(request));
+    const unfit = await this.#unfit(request);
     if (awaitsExport(unfit)) this.#exports.prepared(request.deployment);
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const fault = request.floatingIp && (await floatingIps.fault(request.floatingIp));
@@ -122,8 +123,7 @@ export class Offers {
 
   /** Returns why this node could not take over a replica, even with enough free capacity. */
   async objection({ guestVolumes: _mountedLater, ...needs }: PlacementRequest): Promise<Cause | undefined> {
-    const unfit =
-      this.#missingSubnet(needs) ?? this.#missingDevice(needs) ?? (await this.#missingMount(needs));
+    const unfit = await this.#unfit(needs);
     if (unfit !== undefined) return unfit.detail;
     // The deployments that the replica must run beside may move here in the same failover.
     const place = needs.place && {
@@ -166,10 +166,14 @@ export class Offers {
     const held = guestVolumesOf(name?.split("/")[0] ?? "", allVolumeMountsOf(template).filter(isHeld));
     const needs = { ...needsOf(template), ...userNeeds };
     const unfit =
-      this.#missingSubnet(omitUndefined({ floatingIp: template.floatingIp, place })) ??
-      this.#missingDevice(needs) ??
       this.#unsafeMount(template) ??
-      (await this.#missingMount({ deployment, volumes, paths: userNeeds?.paths ?? boundPathsOf(template) }));
+      (await this.#unfit({
+        ...needs,
+        ...omitUndefined({ name, floatingIp: template.floatingIp, place }),
+        deployment,
+        volumes,
+        paths: userNeeds?.paths ?? boundPathsOf(template),
+      }));
     if (unfit !== undefined && !awaitsExport(unfit)) return { kind: "refusal", refusal: unfit };
     if (storage !== undefined) this.#ports.nodeImages.standby.keep(deployment, template, pins);
     // Do not count the old replica's sockets as port conflicts. On the host network, the old replica may
@@ -213,6 +217,17 @@ export class Offers {
     return refusal === undefined ? response : { kind: "refusal", refusal };
   }
 
+  /** Returns a refusal for a reason that the promise table does not show. */
+  async #unfit(needs: Omit<PlacementRequest, "count">): Promise<Refusal | undefined> {
+    const { runtimes, peers } = this.#ports;
+    return (
+      this.#missingSubnet(needs) ??
+      missingDevice(runtimes, peers.self, needs.cdiDevices ?? []) ??
+      (await unenforcedQuota(this.#ports, peers.self, needs)) ??
+      (await this.#missingMount(needs))
+    );
+  }
+
   /** Returns a refusal if this node cannot take the replica's floating IP. */
   #missingSubnet({ floatingIp, place }: Pick<PlacementRequest, "floatingIp" | "place">): Refusal | undefined {
     if (floatingIp === undefined) return undefined;
@@ -223,11 +238,6 @@ export class Offers {
       floatingIpRefusal(floatingIp, machineNetwork.interfaces()) ??
       (isAmbiguous ? causeText("site-ambiguous") : undefined);
     return detail === undefined ? undefined : { node: promiseTable.summary().node, reason: "place", detail };
-  }
-
-  #missingDevice({ cdiDevices }: Pick<PlacementRequest, "cdiDevices">): Refusal | undefined {
-    const { promiseTable, runtimes } = this.#ports;
-    return cdiDevices && missingDevice(runtimes, promiseTable.summary().node, cdiDevices);
   }
 
   /** The runtime refuses such a VM too, but an update would have stopped the running one by then. */

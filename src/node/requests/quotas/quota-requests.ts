@@ -4,9 +4,15 @@
  */
 import type { QuotasApi } from "../../../api/namespaces.ts";
 import type { NamespaceChange, NamespaceView } from "../../../model/network/network-views.ts";
-import { ok, type Outcome } from "../../../model/outcome.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
-import { isEmptyQuota, type Intent, type NamedQuota, type Quota } from "../../../model/quota/quota.ts";
+import {
+  isEmptyQuota,
+  limitedResources,
+  type Intent,
+  type NamedQuota,
+  type Quota,
+} from "../../../model/quota/quota.ts";
 import type { QuotaOrder } from "../../../model/quota/verdict.ts";
 import { caughtUpWithinMs } from "../../fleet/directory/fleet-record.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
@@ -14,11 +20,19 @@ import type { Quotas } from "../../fleet/quotas.ts";
 import type { QuotaGate } from "./quota-gate.ts";
 import type { WaitingClient } from "../../../api/writes.ts";
 import { isPattern, selects } from "../../../model/permissions/namespace-pattern.ts";
+import type { DeploymentsApi } from "../../../api/deployments.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { needsOf } from "../../../model/deployment/template.ts";
+import { unenforcedLimit } from "../../../model/quota/enforcement.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
 
 export interface QuotaRequestsPorts {
   readonly quotas: Pick<Quotas, "of" | "covering" | "all" | "set" | "restore">;
   readonly namespaces: Pick<Namespaces, "list" | "open">;
   readonly gate: Pick<QuotaGate, "use" | "plan">;
+  readonly deployments: Pick<DeploymentsApi, "list">;
+  readonly discovery: Pick<Discovery, "locate">;
 }
 
 export class QuotaRequests implements QuotasApi {
@@ -53,6 +67,8 @@ export class QuotaRequests implements QuotasApi {
 
   async set(name: string, quota: Quota, client?: WaitingClient): Promise<Outcome<NamespaceChange, Problem>> {
     const { namespaces, quotas, gate } = this.#ports;
+    const problem = await this.#unenforcedProblem(name, quota);
+    if (problem !== undefined) return refused(problem);
     const entered = await quotas.set(name, quota, client);
     if (!entered.ok) return entered;
     const bounds = isEmptyQuota(quota) ? {} : { quota, use: await gate.use(name, quota) };
@@ -66,5 +82,31 @@ export class QuotaRequests implements QuotasApi {
 
   plan(namespace: string, intent: Intent): Promise<Outcome<QuotaOrder, Problem>> {
     return this.#ports.gate.plan(namespace, intent);
+  }
+
+  /** Refuses a new kind of limit that would not confine a running replica, because a quota stops no replica. */
+  async #unenforcedProblem(name: string, quota: Quota): Promise<Problem | undefined> {
+    const { quotas, deployments, discovery } = this.#ports;
+    const before = await quotas.of(name);
+    const added = limitedResources.filter((one) => quota[one] !== undefined && before?.[one] === undefined);
+    if (added.length === 0) return undefined;
+    const limits = Object.fromEntries(added.map((one) => [one, quota[one]]));
+    const listed = await deployments.list(isPattern(name) ? undefined : name);
+    for (const view of listed.filter(isKnown).filter(({ namespace }) => selects(name, namespace)))
+      for (const { node, nodeName } of view.replicas) {
+        const found = await discovery.locate(node);
+        const warnings = (found.kind === "found" && found.member.meta.warnings) || [];
+        const missing = warnings.flatMap(({ kind, subject = "" }) =>
+          kind === "missing-cgroup" ? subject : [],
+        );
+        const cause = unenforcedLimit(limits, missing, needsOf(view.spec.template));
+        if (cause !== undefined)
+          return {
+            code: "conflict",
+            message: `${deploymentName(view)} runs on ${nodeName}, where ${cause}; nothing was changed`,
+            next: `first stop that deployment, drain ${nodeName}, or enable the cgroup controller there`,
+          };
+      }
+    return undefined;
   }
 }
