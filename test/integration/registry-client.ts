@@ -16,6 +16,7 @@ export interface RegistryClientOptions extends Partial<RegistryHttpOptions> {
 
 export interface RegistrySpeaker {
   readonly http: RegistryHttp;
+  readonly session: RegistrySession;
   readonly client: RegistryClient;
   readonly pusher: RegistryPush;
 }
@@ -40,5 +41,5 @@ export function openRegistryClient(options: RegistryClientOptions = {}): Registr
     { session },
     { parallelUploads: 2, chunkBytes: options.chunkBytes ?? 16 * 1024 * 1024 },
   );
-  return { http, client: new RegistryClient({ session }), pusher };
+  return { http, session, client: new RegistryClient({ session }), pusher };
 }

@@ -148,6 +148,80 @@ test("an identity token does not follow a redirect to another server", async () 
   }
 });
 
+/** Starts a registry that demands a login, and records each Authorization header that it or its token server gets. */
+function guardedRegistry(scheme: "Basic" | "Bearer", response: Reply = () => undefined) {
+  const seen = new Set<string>();
+  const host: string = serve((request, path) => {
+    const authorization = request.headers.get("authorization");
+    if (authorization?.startsWith("Basic ")) seen.add(atob(authorization.slice(6)));
+    else if (authorization !== null) seen.add(authorization);
+    if (path === "/token")
+      return Response.json({ token: `${host} ${new URL(request.url).searchParams.get("scope")}` });
+    if (authorization !== null) return response(request, path);
+    const challenge = `${scheme} realm="http://${host}/token",scope="repository:moved/app:pull"`;
+    return new Response(null, { status: 401, headers: { "www-authenticate": challenge } });
+  });
+  return { host, seen };
+}
+
+const redirectTo = (host: string) => () => Response.redirect(`http://${host}/v2/moved/app/manifests/1`, 307);
+
+async function withLogins(
+  logins: Record<string, string>,
+  use: (options: RegistryClientOptions) => Promise<void>,
+) {
+  const directory = await mkdtemp(join(tmpdir(), "muster-logins-"));
+  const credentialsPath = join(directory, "config.json");
+  const auths = Object.entries(logins).map(([host, login]) => [host, { auth: btoa(login) }]);
+  await writeFile(credentialsPath, JSON.stringify({ auths: Object.fromEntries(auths) }));
+  await use({ credentialsPath }).finally(() => rm(directory, { recursive: true }));
+}
+
+test("a registry behind a redirect gets its own token, and neither login of the first registry", async () => {
+  const second = guardedRegistry("Bearer");
+  const first = serve(redirectTo(second.host));
+  await withLogins({ [first]: "ann:stored" }, async (options) => {
+    const { client } = openRegistryClient(options);
+    for (const login of [undefined, { user: "ann", password: "of a deployment" }]) {
+      const reference = { ...parseReference(`${first}/app:1`), login };
+      expect((await client.manifest(reference, "1", signal)).digest).toBe(digest);
+    }
+  });
+  expect([...second.seen]).toEqual([`Bearer ${second.host} repository:moved/app:pull`]);
+});
+
+test.each(["Basic", "Bearer"] as const)(
+  "two registries with %s each get only their own login",
+  async (scheme) => {
+    const second = guardedRegistry(scheme);
+    const first = guardedRegistry(scheme, redirectTo(second.host));
+    await withLogins({ [first.host]: "ann:first", [second.host]: "ann:second" }, async (options) => {
+      expect((await askFor(first.host, options)).digest).toBe(digest);
+    });
+    const token = (host: string, name: string) =>
+      scheme === "Basic" ? [] : [`Bearer ${host} repository:${name}:pull`];
+    expect([...first.seen]).toEqual(["ann:first", ...token(first.host, "app")]);
+    expect([...second.seen]).toEqual(["ann:second", ...token(second.host, "moved/app")]);
+  },
+);
+
+test("a redirected push does not use the login of the other registry", async () => {
+  const second = guardedRegistry("Basic");
+  const first = serve(redirectTo(second.host));
+  await withLogins({ [first]: "ann:first", [second.host]: "ann:second" }, async (options) => {
+    const request = { method: "PUT", path: "manifests/1", actions: "pull,push", signal } as const;
+    const { session } = openRegistryClient(options);
+    const error = await refusal(session.once(parseReference(`${first}/app:1`), request, async () => {}));
+    expect(error.message).toContain(`it gets no login through ${first}`);
+  });
+  expect([...second.seen]).toEqual([]);
+});
+
+test("challenges from ever new origins end in an error", async () => {
+  const first = serve(() => redirectTo(guardedRegistry("Bearer").host)());
+  expect((await refusal(askFor(first))).info.code).toBe("unauthorized");
+});
+
 test("requests to loopback bypass the HTTP proxy", async () => {
   const proxied: string[] = [];
   const proxy = serve((request) => {

@@ -42,6 +42,8 @@ export class TransientFailure extends Error {
 
 export interface Exchange {
   readonly response: Response;
+  /** The URL that sent the response, after all redirects. */
+  readonly url: URL;
   /** Yields the body in chunks. A stall ends it with TransientFailure. */
   body(): AsyncGenerator<Uint8Array>;
 }
@@ -51,7 +53,8 @@ export type HttpMethod = "GET" | "HEAD" | "POST" | "PUT" | "PATCH";
 export interface HttpRequest {
   readonly method: HttpMethod;
   readonly headers: Readonly<Record<string, string>>;
-  readonly authorization: string | undefined;
+  /** Authorization headers by origin. The request and each redirect get only the header of their own origin. */
+  readonly authorizations: ReadonlyMap<string, string | undefined>;
   readonly body?: Blob;
   /** The body contains credentials, so it must not follow a redirect to another origin. */
   readonly isLogin?: boolean;
@@ -89,10 +92,7 @@ export class RegistryHttp {
     return new URL(`${isPlain ? "http" : "https"}://${registry}`).origin;
   }
 
-  /**
-   * Sends a request and passes the response to `use`, then releases the connection. `authorization` is sent
-   * only to the origin of `url`, never to a redirect target on another origin.
-   */
+  /** Sends a request and passes the response to `use`, then releases the connection. */
   async send<T>(
     url: string,
     request: HttpRequest & { readonly signal: AbortSignal },
@@ -104,8 +104,7 @@ export class RegistryHttp {
     const timeoutMs = this.#options.stallTimeoutMs + sendingMs;
     const guard = new StallGuard(this.#ports.clock, timeoutMs, request.signal);
     try {
-      const response = await this.#follow(url, request, guard);
-      return await use({ response, body: () => readBody(response, guard) });
+      return await use(await this.#follow(url, request, guard));
     } catch (error) {
       request.signal.throwIfAborted();
       throw asTransient(guard.stallFailure() ?? error, url);
@@ -140,15 +139,15 @@ export class RegistryHttp {
     }
   }
 
-  async #follow(url: string, request: HttpRequest, guard: StallGuard): Promise<Response> {
+  async #follow(url: string, request: HttpRequest, guard: StallGuard): Promise<Exchange> {
     let target = new URL(url);
     const { origin } = target;
     for (let hops = 0; hops <= redirectsMax; hops += 1) {
       const headers = new Headers(request.headers);
       // Disable content encoding, because digests cover the bytes as stored.
       headers.set("accept-encoding", "identity");
-      if (request.authorization !== undefined && target.origin === origin)
-        headers.set("authorization", request.authorization);
+      const authorization = request.authorizations.get(target.origin);
+      if (authorization !== undefined) headers.set("authorization", authorization);
       const response = await this.#fetch(target, {
         method: request.method,
         headers,
@@ -160,7 +159,8 @@ export class RegistryHttp {
       guard.touch();
       const location = response.headers.get("location");
       const isRedirect = [301, 302, 303, 307, 308].includes(response.status);
-      if (!isRedirect || location === null) return response;
+      if (!isRedirect || location === null)
+        return { response, url: target, body: () => readBody(response, guard) };
       await response.body?.cancel();
       target = this.#redirectTarget(target, location);
       if (request.isLogin === true && target.origin !== origin)

@@ -41,12 +41,18 @@ const tokenSchema = v.object({
   access_token: v.optional(v.string()),
 });
 const tokenBytesMax = 1024 * 1024;
+/** The most origins to which one request authenticates. */
+const challengersMax = 3;
+const dockerHubHost = "registry-1.docker.io";
 
 export class RegistrySession {
   readonly #http: RegistryHttp;
   readonly #credentials: DockerCredentials;
-  /** Cached Authorization headers by registry, repository, actions and login. An entry is replaced after a 401. */
-  readonly #authorizations = new Map<string, string>();
+  /**
+   * Cached Authorization headers by registry, repository, actions and login, and then by the origin that sent the
+   * challenge. A header is replaced after a 401.
+   */
+  readonly #authorizations = new Map<string, Map<string, string>>();
 
   constructor(ports: RegistrySessionPorts) {
     this.#http = ports.http;
@@ -67,7 +73,7 @@ export class RegistrySession {
     return this.#http.retry(reference.registry, signal, attempt);
   }
 
-  /** Sends a request with the cached authorization. After a 401, authenticates and sends it once more. */
+  /** Sends a request with the cached authorizations. After an origin's first 401, authenticates and sends it again. */
   async once<T>(
     reference: ImageReference,
     request: RegistryRequest,
@@ -79,36 +85,53 @@ export class RegistrySession {
     const url = this.#urlOf(reference, request.path);
     const { method = "GET", headers = {}, signal } = request;
     const body = request.body === undefined ? {} : { body: request.body };
-    const send = (
-      authorization: string | undefined,
-      take: (exchange: Exchange) => Promise<T | UnauthorizedResponse>,
-    ) => this.#http.send(url, { method, headers, authorization, signal, ...body }, take);
-    // An upload URL on another host carries its own authorization, and must not receive our credentials.
-    const isOwn = new URL(url).origin === this.#originOf(reference);
-    if (!isOwn)
-      return this.#http.send(url, { method, headers, authorization: undefined, signal, ...body }, use);
+    const authorizations = this.#authorizations.get(scope) ?? new Map<string, string>();
     const orChallenge = async (exchange: Exchange) =>
       exchange.response.status === 401
-        ? new UnauthorizedResponse(
-            exchange.response.headers.get("www-authenticate") ?? "",
-            await errorTextOf(exchange),
-          )
+        ? new UnauthorizedResponse(exchange, await errorTextOf(exchange))
         : use(exchange);
-    const first = await send(this.#authorizations.get(scope), orChallenge);
-    if (!(first instanceof UnauthorizedResponse)) return first;
-    const found: FoundLogin = login
-      ? { login: { kind: "password", ...login } }
-      : await this.#credentials.loginFor(reference.registry, signal);
-    const authorization = await this.#authorize(reference, first, { request, found });
-    this.#authorizations.set(scope, authorization);
-    const second = await send(authorization, orChallenge);
-    if (!(second instanceof UnauthorizedResponse)) return second;
-    this.#authorizations.delete(scope);
-    throw unauthorized(reference, found, second.text);
+    const attempts = new Map<string, LoginAttempt>();
+    for (;;) {
+      const result = await this.#http.send(
+        url,
+        { method, headers, authorizations, signal, ...body },
+        orChallenge,
+      );
+      if (!(result instanceof UnauthorizedResponse)) return result;
+      const { origin } = result.url;
+      const attempt = attempts.get(origin) ?? (await this.#attemptAt(result.url, reference, request));
+      if (attempts.has(origin) || attempts.size === challengersMax) {
+        authorizations.delete(origin);
+        throw unauthorized(attempt, result.text);
+      }
+      attempts.set(origin, attempt);
+      authorizations.set(origin, await this.#authorize(result, attempt));
+      this.#authorizations.set(scope, authorizations);
+    }
+  }
+
+  /** Finds the login for the server that sent a challenge. After a redirect, that can be another registry. */
+  async #attemptAt(
+    { origin, host }: URL,
+    named: ImageReference,
+    request: RegistryRequest,
+  ): Promise<LoginAttempt> {
+    const isOwn = origin === this.#originOf(named);
+    const registry = host === dockerHubHost ? "docker.io" : host;
+    const reference = isOwn ? named : { ...named, registry, login: undefined };
+    const attempt = { reference, request, isOwn };
+    if (reference.login) return { ...attempt, found: { login: { kind: "password", ...reference.login } } };
+    // One registry must not make us write to another, or send that one's login with another protocol.
+    if (!isOwn && (request.actions === "pull,push" || origin !== this.#originOf(reference)))
+      return {
+        ...attempt,
+        found: { problem: `it gets no login through ${named.registry}, so name it directly` },
+      };
+    return { ...attempt, found: await this.#credentials.loginFor(reference.registry, request.signal) };
   }
 
   #originOf({ registry }: ImageReference): string {
-    return this.#http.originOf(registry === "docker.io" ? "registry-1.docker.io" : registry);
+    return this.#http.originOf(registry === "docker.io" ? dockerHubHost : registry);
   }
 
   #urlOf(reference: ImageReference, path: string): string {
@@ -128,11 +151,11 @@ export class RegistrySession {
 
   /** Returns the Authorization header that the challenge demands: Basic or Bearer. */
   async #authorize(
-    reference: ImageReference,
-    { header, text }: UnauthorizedResponse,
+    { url: registryUrl, header, text }: UnauthorizedResponse,
     attempt: LoginAttempt,
   ): Promise<string> {
-    const refused = unauthorized(reference, attempt.found, text);
+    const { reference } = attempt;
+    const refused = unauthorized(attempt, text);
     const challenge = chooseChallenge(header);
     const { login } = attempt.found;
     const basic = login?.kind === "password" ? basicOf(login) : undefined;
@@ -140,7 +163,6 @@ export class RegistrySession {
     const realm = challenge?.parameters.get("realm") ?? "";
     if (challenge?.scheme !== "bearer" || !URL.canParse(realm)) throw refused;
     const url = new URL(realm);
-    const registryUrl = new URL(this.#originOf(reference));
     if (!this.#http.mayLogIn(url, registryUrl)) {
       const message = `the registry ${reference.registry} asked for a login at ${url.origin}, which is not encrypted`;
       throw registryUrl.protocol === "https:"
@@ -148,20 +170,22 @@ export class RegistrySession {
         : new ImageError(message, { code: "plain-http", registry: url.host });
     }
     const { signal, actions = "pull", alsoFrom } = attempt.request;
-    const scopes = [`repository:${reference.repository}:${actions}`];
+    // A redirect can lead to a repository with another name.
+    const asked = attempt.isOwn ? undefined : challenge.parameters.get("scope");
+    const scopes = [asked ?? `repository:${reference.repository}:${actions}`];
     if (alsoFrom !== undefined) scopes.push(`repository:${alsoFrom}:pull`);
     const service = challenge.parameters.get("service") ?? "";
     const request =
       login?.kind === "identity-token"
         ? refreshRequest(login.token, service, scopes)
-        : ({ method: "GET", headers: {}, authorization: basic } as const);
+        : ({ method: "GET", headers: {}, authorizations: new Map([[url.origin, basic]]) } as const);
     if (request.method === "GET") {
       if (service !== "") url.searchParams.set("service", service);
       for (const scope of scopes) url.searchParams.append("scope", scope);
     }
     const token = await this.#http.send(url.href, { ...request, signal }, async (exchange) => {
       await throwIfTransient(exchange);
-      if (!exchange.response.ok) throw unauthorized(reference, attempt.found, await errorTextOf(exchange));
+      if (!exchange.response.ok) throw unauthorized(attempt, await errorTextOf(exchange));
       return parseToken(await readAll(exchange, tokenBytesMax, () => refused));
     });
     if (token === undefined) throw refused;
@@ -169,17 +193,23 @@ export class RegistrySession {
   }
 }
 
-/** A 401 response: its challenge header and error text. */
+/** A 401 response: its sender, challenge header and error text. */
 class UnauthorizedResponse {
+  readonly url: URL;
   readonly header: string;
   readonly text: string;
-  constructor(header: string, text: string) {
-    this.header = header;
+  constructor({ url, response }: Exchange, text: string) {
+    this.url = url;
+    this.header = response.headers.get("www-authenticate") ?? "";
     this.text = text;
   }
 }
 
 interface LoginAttempt {
+  /** The image, with the registry that sent the challenge. */
+  readonly reference: ImageReference;
+  /** Whether that registry is the one in the image's name. */
+  readonly isOwn: boolean;
   readonly request: RegistryRequest;
   readonly found: FoundLogin;
 }
@@ -204,7 +234,7 @@ function refreshRequest(token: string, service: string, scopes: readonly string[
   return {
     method: "POST",
     headers,
-    authorization: undefined,
+    authorizations: new Map(),
     body: new Blob([form.toString()]),
     isLogin: true,
   };
@@ -214,11 +244,8 @@ function refreshRequest(token: string, service: string, scopes: readonly string[
  * Returns the error for denied access to an image, with a hint. `text` is the error text from the registry or
  * its token server.
  */
-function unauthorized(
-  { registry, written, login: own }: ImageReference,
-  { login, problem }: FoundLogin,
-  text: string,
-): ImageError {
+function unauthorized({ reference, found: { login, problem } }: LoginAttempt, text: string): ImageError {
+  const { registry, written, login: own } = reference;
   const hint =
     problem ??
     (login === undefined
