@@ -10,7 +10,7 @@ let node: MemoryNode;
 beforeAll(async () => void (node = await createMemoryNode()));
 afterAll(() => node.close());
 
-function apiOf(namespace: string, values: Values = {}) {
+function apiOf(namespace: string, values: Values = { token: "sesame" }) {
   const client = new MusterClient(node.socketPath);
   const api = new TaskApi({
     client,
@@ -21,7 +21,11 @@ function apiOf(namespace: string, values: Values = {}) {
   });
   const ask = async (method: string, path: string, body?: string, headers: Record<string, string> = {}) => {
     const response = await api.handle(
-      new Request(`http://localhost${path}`, { method, body: body ?? null, headers }),
+      new Request(`http://localhost${path}`, {
+        method,
+        body: body ?? null,
+        headers: { authorization: "Bearer sesame", ...headers },
+      }),
     );
     return { status: response.status, text: await response.text() };
   };
@@ -109,7 +113,14 @@ test("a malformed request is rejected and creates nothing", async () => {
 test("the token and the task limit are enforced", async () => {
   const { ask } = apiOf("few", { token: "sesame", "max-tasks": "2" });
   expect((await ask("GET", "/nodes", undefined, { authorization: "Bearer other" })).status).toBe(401);
-  const post = () => ask("POST", "/tasks", '{"image":"web"}', { authorization: "Bearer sesame" });
+  const post = () => ask("POST", "/tasks", '{"image":"web"}');
   const responses = await Promise.all([post(), post(), post()]);
   expect(responses.map(({ status }) => status)).toEqual([201, 201, 429]);
+});
+
+test("an add-on that was installed without a token refuses every request", async () => {
+  const { ask, client } = apiOf("old", {});
+  for (const authorization of ["", "Bearer ", "Bearer undefined"])
+    expect((await ask("POST", "/tasks", '{"image":"web"}', { authorization })).status).toBe(401);
+  expect(await client.deployments("old")).toEqual([]);
 });

@@ -56,7 +56,7 @@ export class TaskApi {
     if (request.headers.has("origin"))
       return textResponse(403, "requests from browsers (with an Origin header) are not allowed");
     const presentedToken = request.headers.get("authorization")?.replace(/^bearer +/i, "") ?? "";
-    if (token !== undefined && !timingSafeEqual(digestOf(presentedToken), digestOf(token)))
+    if (token === undefined || !timingSafeEqual(digestOf(presentedToken), digestOf(token)))
       return textResponse(401, "expected Authorization: Bearer TOKEN");
     try {
       return await this.#route(request);

@@ -1,9 +1,9 @@
 /**
- * The tasks add-on, which implements the task API of the orchestrator Orion (github.com/bit2swaz/orion). That
- * API has no authentication, so by default the add-on listens only on each node's loopback address. The
- * add-on has editor permissions in its own namespace only.
+ * The tasks add-on, which implements the task API of the orchestrator Orion (github.com/bit2swaz/orion). Unlike
+ * Orion, it requires a token. The add-on has editor permissions in its own namespace only.
  */
 import { isIP } from "node:net";
+import { ProblemReporter } from "../../client/problem-reporter.ts";
 import type { Addon } from "../addon.ts";
 import { rescheduleTasks } from "./reschedule.ts";
 import { TaskApi } from "./task-api.ts";
@@ -22,14 +22,15 @@ export const tasks: Addon = {
     { name: "port", help: "port on every node", default: String(port), fault: upTo(65_535) },
     {
       name: "address",
-      help: "listen address, or private for private clients; with 0.0.0.0, anyone who can reach a node can run containers",
+      help: "listen address, or private for private clients; the port has no TLS",
       default: loopback,
       fault: (text) =>
         isIP(text) === 0 && text !== "private" ? "expected an IP address or private" : undefined,
     },
     {
       name: "token",
-      help: "token that requests must send as Authorization: Bearer TOKEN",
+      help: "token that requests must send as Authorization: Bearer TOKEN, as token=@FILE",
+      required: true,
       secret: true,
       fault: (text) => (/^[!-~]+$/.test(text) ? undefined : "expected printable ASCII without spaces"),
     },
@@ -49,11 +50,18 @@ export const tasks: Addon = {
     ports: [`${isIP(address) === 6 ? `[${address}]` : address}:${published}:${port}`],
     probes: { readiness: { tcp: port, period: "1s" } },
   }),
-  hint: ({ values, secrets }) =>
-    values["address"] !== loopback && !secrets.includes("token")
-      ? `note: anyone who can reach port ${values["port"]} can run containers; require a token with token=@FILE`
-      : `the task API is at ${values["address"]}, port ${values["port"]}`,
+  hint: ({ values }) => `the task API is at ${values["address"]}, port ${values["port"]}`,
   async run(running) {
+    const { client, self, values, signal } = running;
+    // An add-on that an earlier release has installed may lack the token.
+    if (values["token"] === undefined)
+      new ProblemReporter(client, { signal }).report([
+        {
+          id: "token",
+          message: "the task API refuses all requests, because it has no token",
+          next: `muster add tasks -n ${self.namespace} --name ${self.name} token=@FILE`,
+        },
+      ]);
     const api = new TaskApi(running);
     const server = Bun.serve({
       hostname: "::",
@@ -61,7 +69,7 @@ export const tasks: Addon = {
       idleTimeout: 60,
       fetch: (request) => api.handle(request),
     });
-    running.log(`tasks become deployments in the namespace ${running.self.namespace}`);
+    running.log(`tasks become deployments in the namespace ${self.namespace}`);
     await rescheduleTasks(running).finally(() => server.stop());
   },
 };

@@ -25,11 +25,11 @@ test.each(["ingress", "muster/ingress", "entrance"])("remove %s removes muster/e
 
 test("remove ingress prefers an add-on whose deployment is named ingress", async () => {
   await node.muster("add ingress --no-wait");
-  await node.muster("add tasks --name ingress");
+  await node.muster("add tasks token=t --name ingress");
   expect((await node.muster("remove ingress")).out).toBe("tasks/ingress: gone\n");
 });
 
 test("remove ingress does not remove another add-on whose deployment is named entrance", async () => {
-  await node.muster("add tasks --name entrance");
+  await node.muster("add tasks token=t --name entrance");
   expect((await node.muster("remove ingress")).code).toBe(1);
 });

@@ -8,7 +8,6 @@ import { limitsOf } from "../../model/quota/quota.ts";
 import { removalMarkerKey } from "../../model/storage/store.ts";
 import type { Addon } from "../../addons/addon.ts";
 import { addonTable } from "../../addons/table.ts";
-import { tasks } from "../../addons/tasks/tasks.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { runAgainst } from "../testing/cli-harness.ts";
 import { buildAddonDeclaration } from "./declaration.ts";
@@ -33,9 +32,9 @@ test("an add-on can be added, changed, listed and removed", async () => {
     writeFileSync(file, saved);
     expect((await node.muster(`add tasks token=@${file} --json`)).out).toContain('"changed": false');
   }
-  expect((await node.muster("add tasks token= --manifest")).out).not.toContain("/run/secrets");
+  expect((await node.muster("add tasks token=")).errors).toContain("tasks needs token=");
 
-  expect((await node.muster("add tasks -n shop")).code).toBe(0);
+  expect((await node.muster("add tasks token=t -n shop")).code).toBe(0);
   expect((await node.muster("add")).out).toContain("shop/tasks 1/1, tasks/tasks 1/1");
   expect((await node.muster("remove tasks")).errors).toContain("more than once");
   expect((await node.muster("remove shop/tasks")).out).toBe("shop/tasks: gone\n");
@@ -45,20 +44,21 @@ test("an add-on can be added, changed, listed and removed", async () => {
 test("remove deletes an add-on's store only with --data", async () => {
   const { stores } = new MusterClient(node.socketPath);
   const store = { namespace: "tasks", name: "tasks" };
-  await node.muster("add tasks");
+  await node.muster("add tasks token=t");
   await stores.put(store, "seen", "1");
   expect((await node.muster("remove tasks")).out).toContain("the add-on's store is kept");
   expect(await stores.get(store, "seen")).toBeDefined();
-  await node.muster("add tasks");
+  await node.muster("add tasks token=t");
   expect((await node.muster("remove tasks --data")).out).toContain("the add-on's store was deleted");
   expect(await stores.get(store, "seen")).toBeUndefined();
-  await node.muster("add tasks --name other");
+  await node.muster("add tasks token=t --name other");
   expect((await node.muster("remove other --data")).out).toBe("tasks/other: gone\n");
 });
 
 test("an invalid parameter is reported without its value, and nothing changes", async () => {
   const refusals = [
     ["add task", "did you mean tasks?"],
+    ["add tasks", "tasks needs token="],
     ["add tasks prot=1", "did you mean port?"],
     ["add tasks port=sesame", "port: expected a whole number"],
     ["add tasks sesame", "argument 1 after tasks is not KEY=VALUE"],
@@ -71,16 +71,14 @@ test("an invalid parameter is reported without its value, and nothing changes", 
     expect([code, errors]).toEqual([2, expect.stringContaining(output)]);
     expect(errors).not.toContain("sesame");
   }
-  const needy = { ...tasks, parameters: [{ name: "url", help: "where", required: true }] } as const;
-  expect(() => buildAddonDeclaration(needy, { namespace: "a", name: "b" }, {}, undefined)).toThrow(
-    "tasks needs url= (where)",
-  );
   expect((await node.muster("ps -A --json")).out.trim()).toBe("[]");
 });
 
 test("add and remove leave a deployment that is not an add-on unchanged", async () => {
   await node.muster("run --name web web");
-  expect((await node.muster("add tasks --name web -n default")).errors).toContain("is not the add-on tasks");
+  expect((await node.muster("add tasks token=t --name web -n default")).errors).toContain(
+    "is not the add-on tasks",
+  );
   expect((await node.muster("remove web")).errors).toContain("muster delete");
   expect((await node.muster("inspect web --manifest")).out).toContain("image: web");
 });
@@ -89,7 +87,7 @@ test("a deployment with the add-on label but without api is not treated as an ad
   await node.muster(
     "run --name tasks -n shop -r 0 -l muster.program=tasks web -- internal-program tasks shop/tasks port=9",
   );
-  for (const text of ["add tasks -n shop", "add tasks -n shop --manifest"])
+  for (const text of ["add tasks token=t -n shop", "add tasks token=t -n shop --manifest"])
     expect(await node.muster(text)).toMatchObject({
       out: "",
       errors: expect.stringContaining("is not the add-on tasks"),
@@ -104,14 +102,16 @@ test("add refuses a store whose values an editor may have written", async () => 
     await node.muster("access add bob --role editor -n shop");
     await editor.client.stores.put(store, "seen", "planted");
     await expect(editor.client.stores.put(store, removalMarkerKey, "")).rejects.toThrow("only an operator");
-    expect((await node.muster("add tasks -n shop")).errors).toContain("an editor of shop may have written");
-    expect((await node.muster("add tasks -n shop --keep-data")).code).toBe(0);
+    expect((await node.muster("add tasks token=t -n shop")).errors).toContain(
+      "an editor of shop may have written",
+    );
+    expect((await node.muster("add tasks token=t -n shop --keep-data")).code).toBe(0);
 
     await node.muster("remove shop/tasks");
-    expect((await node.muster("add tasks -n shop")).code).toBe(0);
+    expect((await node.muster("add tasks token=t -n shop")).code).toBe(0);
     await node.muster("remove shop/tasks");
     await editor.client.stores.put(store, "seen", "changed");
-    expect((await node.muster("add tasks -n shop")).errors).toContain("may have written");
+    expect((await node.muster("add tasks token=t -n shop")).errors).toContain("may have written");
   } finally {
     await editor.close();
   }
@@ -146,11 +146,11 @@ test.each(addonTable.map((one): [string, Addon] => [one.name, one]))(
 );
 
 test("under a quota, a new add-on gets limits and a running add-on without limits is not replaced", async () => {
-  await node.muster("add tasks");
+  await node.muster("add tasks token=t");
   await node.muster("namespace quota tasks --cpu 1 --memory 1Gi");
-  expect((await node.muster("add tasks --json")).out).toContain('"changed": false');
-  expect((await node.muster("add tasks --name second port=8001")).code).toBe(0);
-  expect((await node.muster("add tasks --name second --json")).out).toContain('"changed": false');
+  expect((await node.muster("add tasks token=t --json")).out).toContain('"changed": false');
+  expect((await node.muster("add tasks token=t --name second port=8001")).code).toBe(0);
+  expect((await node.muster("add tasks token=t --name second --json")).out).toContain('"changed": false');
 });
 
 test("when the quota rejects an apply, the error names the deployment without limits and nothing changes", async () => {
@@ -174,7 +174,7 @@ test("the image `muster` in a Compose file refers to a registry image", async ()
 test("add --help and add --manifest work without an agent", async () => {
   const ask = (text: string) => runAgainst(join(node.directory, "none.sock"), text.split(" "));
   expect((await ask("add tasks --help")).out).toMatch(/port +port on every node \(default: 8000\)/);
-  expect((await ask("add tasks --manifest")).out).toContain("127.0.0.1:8000:8000");
+  expect((await ask("add tasks token=t --manifest")).out).toContain("127.0.0.1:8000:8000");
   for (const address of ["0.0.0.0", "::", "192.0.2.7"])
-    expect((await ask(`add tasks address=${address} --manifest`)).errors).toBe("");
+    expect((await ask(`add tasks token=t address=${address} --manifest`)).code).toBe(0);
 });

@@ -17,8 +17,8 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   add: [
     "muster add",
     "muster add ingress mail=you@example.org",
-    "muster add tasks port=8000",
-    "muster add tasks --name batch -n shop --manifest",
+    "muster add tasks token=@token port=8000",
+    "muster add tasks token=@token --name batch -n shop --manifest",
   ],
   remove: ["muster remove tasks", "muster remove shop/batch --data"],
   gitops: [
