@@ -1,6 +1,7 @@
 /** Tests of a real HAProxy's counters, and of the ingress controller's status port that reports them. */
 import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
+import { once } from "node:events";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -107,6 +108,8 @@ test("each newline returns the current status, until the controller stops", asyn
     async () => ({ names: [], invalid: [], certificates: [], isOrdering: false, countedMs: ++countedMs }),
     { signal: end.signal, port: 0 },
   );
+  // A server on all addresses would also accept this connection.
+  await expect(once(connect(port, "127.0.0.2"), "connect")).rejects.toThrow("ECONNREFUSED");
   const socket = connect(port, "127.0.0.1");
   const lines = textLines(socket);
   for (const expected of [1, 2]) {

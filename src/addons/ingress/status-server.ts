@@ -3,8 +3,8 @@
  * newline with the status as one line of JSON.
  *
  * The status is computed on request and never stored, so it is available even while the store has no quorum.
- * The ingress deployment is `private`, so only its own replicas and the API's port forwarding can reach the
- * port.
+ * Every account of a machine can connect to a replica's address. The server therefore listens on the replica's
+ * loopback address, which only the API's port forwarding reaches.
  */
 import { createServer, type Socket } from "node:net";
 import { statusPort, type IngressControllerStatus } from "../../model/ingress/status.ts";
@@ -40,7 +40,9 @@ export async function serveStatus(
     });
   });
   server.maxConnections = readersMax;
-  await new Promise<void>((resolve, reject) => server.once("error", reject).listen(port, resolve));
+  await new Promise<void>((resolve, reject) =>
+    server.once("error", reject).listen(port, "127.0.0.1", resolve),
+  );
   const end = (): void => {
     server.close();
     for (const socket of readers) socket.destroy();

@@ -8,10 +8,7 @@ import type { DeploymentName } from "../ids.ts";
 export const ingressKey = { namespace: "muster", name: "entrance" } as const;
 export const ingressName: DeploymentName = `${ingressKey.namespace}/${ingressKey.name}`;
 
-/**
- * The controller's status port. The port is not published. Clients reach it through the API's port forwarding
- * (`forward`), which cannot connect to a loopback address.
- */
+/** The controller's status port. Clients reach it through the API's port forwarding (`forward`). */
 export const statusPort = 8404;
 
 export interface IngressControllerStatus {
