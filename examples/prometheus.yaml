@@ -1,10 +1,12 @@
 # Prometheus scrapes the fleet and the exporters of collector.yaml: curl localhost:9090/api/v1/alerts
 # Start the agents with --metrics-listen '[::]:9440'. See docs/reference/metrics.md for details.
+# Replace YOUR-TOKEN with the output of: muster access add prometheus --role viewer -A --token --expires never
 name: prometheus
 image: prom/prometheus:v3.5.0
 # The volume preserves the metrics across updates, and pins Prometheus to one machine.
 mounts: [data:/prometheus]
-# Prometheus has no authentication, so the port is published only on each machine's loopback address.
+# Prometheus has no authentication, so it is closed to other replicas and published only on each machine's loopback address.
+private: true
 ports: [127.0.0.1:9090:9090]
 # The agents listen on the machines' addresses, which are closed to other replicas.
 reach: [machines]
@@ -13,6 +15,8 @@ probes:
   readiness: { http: 9090/-/ready, period: 2s }
 resources: { memory: 1Gi, memoryReservation: 256Mi }
 files:
+  # Unlike a named secret, this file cannot be mounted by the namespace's editors.
+  - { path: /etc/prometheus/token, secret: true, content: YOUR-TOKEN }
   - path: /etc/prometheus/prometheus.yml
     content: |
       global:
@@ -25,15 +29,17 @@ files:
           dns_sd_configs:
             - { names: [replicas.collector], type: A, port: 9100, refresh_interval: 5s }
         - job_name: muster
+          authorization: &token { credentials_file: token }
           # The agent on Prometheus's own machine lists the targets of the whole fleet.
           http_sd_configs: &fleet
-            - { url: "http://own-machine:9440/targets", refresh_interval: 5s }
+            - { url: "http://own-machine:9440/targets", refresh_interval: 5s, authorization: *token }
           relabel_configs:
             - { source_labels: [__meta_muster_kind], regex: node, action: keep }
             # Use "instance", because muster_build_info already has a label named "node".
             - { source_labels: [__meta_muster_node], target_label: instance }
             - { source_labels: [__meta_muster_zone], target_label: zone }
         # Scrapes deployments with a label such as metrics=9100. A deployment in another namespace needs allow: [default/prometheus].
+        # Do not give this job "authorization": Prometheus would send the token to every such replica.
         - job_name: replicas
           http_sd_configs: *fleet
           relabel_configs:

@@ -471,6 +471,6 @@ test("every alert has a test scenario, and a summary that suggests a command", (
 
 test("prometheus.yaml embeds an exact copy of alerts.yml", () => {
   expect(Bun.YAML.parse(readFileSync(join(import.meta.dir, "../prometheus.yaml"), "utf8"))).toMatchObject({
-    files: [{}, { path: "/etc/prometheus/alerts.yml", content: rules }],
+    files: [{}, {}, { path: "/etc/prometheus/alerts.yml", content: rules }],
   });
 });

@@ -145,9 +145,11 @@ test("logs --since finds a deleted deployment's lines on a far machine", async (
 });
 
 test("the shards of /targets cover every machine once", async () => {
+  const token = await outputOf("access add prometheus --role viewer -A --token --expires 30d");
+  const headers = { authorization: `Bearer ${token.trim()}` };
   const list = spyOn(node.agent.discovery, "list");
   const statusOf = async (query: string) =>
-    (await fetch(`http://127.0.0.1:${node.api.metricsPort}/targets?${query}`)).status;
+    (await fetch(`http://127.0.0.1:${node.api.metricsPort}/targets?${query}`, { headers })).status;
   for (const query of ["shard=0/3", "shard=1/3", "shard=2/3", "namespace=default"])
     expect(await statusOf(query)).toBe(200);
   for (const query of ["shard=3/3", "shard=x", "shard=0/1&namespace=default"])

@@ -1,12 +1,22 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
+import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
 import { waitFor } from "../../test/wait-for.ts";
 import { metricsText } from "./http/metrics-text.ts";
 
 let node: MemoryNode;
+let token: string;
+
+const newToken = async (words: string): Promise<string> =>
+  (await node.muster(`access add ${words} --role viewer --token`)).out.trim();
+const get = (path: string, bearer = token): Promise<Response> =>
+  fetch(`http://127.0.0.1:${node.api.metricsPort}${path}`, {
+    headers: { authorization: `Bearer ${bearer}` },
+  });
 
 beforeAll(async () => {
   node = await createMemoryNode({ listen: { metrics: { hostname: "127.0.0.1", port: 0 } } });
+  token = await newToken("prometheus -A --expires 30d");
 });
 afterAll(() => node.close());
 
@@ -59,7 +69,7 @@ test("requests are counted by route pattern, not by actual path", async () => {
   const response = await fetch("http://muster/metrics", { unix });
   expect(response.headers.get("content-type")).toBe("text/plain; version=0.0.4; charset=utf-8");
   const lines = (await response.text()).split("\n");
-  expect(lines.filter((line) => line.startsWith("muster_api_requests_total"))).toEqual([
+  expect(lines.filter((line) => /^muster_api_requests_total(?!.*(access|self))/.test(line))).toEqual([
     'muster_api_requests_total{method="GET",route="/v1/status",status="200"} 1',
     'muster_api_requests_total{method="GET",route="/v1/deployments/:namespace/:name",status="404"} 2',
     'muster_api_requests_total{method="any",route="none",status="404"} 2',
@@ -71,7 +81,7 @@ test("requests are counted by route pattern, not by actual path", async () => {
 
 test("the metrics listener serves no other API route", async () => {
   const url = `http://127.0.0.1:${node.api.metricsPort}`;
-  expect(await (await fetch(`${url}/metrics`)).text()).toContain("muster_build_info{");
+  expect(await (await get("/metrics")).text()).toContain("muster_build_info{");
   for (const [method, path, status] of [
     ["GET", "/v1/status", 404],
     ["POST", "/v1/down", 404],
@@ -81,9 +91,8 @@ test("the metrics listener serves no other API route", async () => {
 });
 
 test("a replica's series and scrape target appear and disappear with the replica", async () => {
-  const url = `http://127.0.0.1:${node.api.metricsPort}`;
-  const scrape = async (): Promise<string> => (await fetch(`${url}/metrics`)).text();
-  const targets = async (): Promise<string> => (await fetch(`${url}/targets`)).text();
+  const scrape = async (): Promise<string> => (await get("/metrics")).text();
+  const targets = async (): Promise<string> => (await get("/targets")).text();
   await node.muster("run web --name shop -l metrics=9100/stats --wait");
   const labels = '{namespace="default",deployment="shop",replica="0",container="main"}';
   for (const name of ["cpu_seconds_total", "memory_bytes", "network_receive_bytes_total", "restarts_total"])
@@ -102,6 +111,52 @@ test("a replica's series and scrape target appear and disappear with the replica
       ? undefined
       : true,
   );
+});
+
+test.each(["/metrics", "/targets"])(
+  "%s refuses a missing, unknown, revoked or expired token",
+  async (path) => {
+    const bare = await fetch(`http://127.0.0.1:${node.api.metricsPort}${path}`);
+    expect([bare.status, await bare.text()]).toEqual([401, expect.stringContaining("muster access add")]);
+    expect((await get(path, `muster_${"0".repeat(64)}`)).status).toBe(401);
+    const revoked = await newToken("revoked -A --expires 30d");
+    expect((await get(path, revoked)).status).toBe(200);
+    await node.muster("access rm revoked");
+    expect((await get(path, revoked)).status).toBe(401);
+    const brief = await newToken("brief -A --expires 2s");
+    expect(brief).toStartWith("muster_");
+    await waitFor("the token has expired", async () => (await get(path, brief)).status === 401);
+  },
+);
+
+test("a token shows the machines, and only the namespaces of its grant", async () => {
+  for (const namespace of ["blog", "bank"])
+    await node.muster(`run web -n ${namespace} -l metrics=9100 --wait`);
+  const limited = await newToken("blogger -n blog --expires 30d");
+  await waitFor("both targets are listed", async () =>
+    /(?=.*"blog")(?=.*"bank")/.test(await (await get("/targets")).text()),
+  );
+  for (const path of ["/metrics", "/targets"]) {
+    expect(await (await get(path)).text()).toContain('"bank"');
+    const text = await (await get(path, limited)).text();
+    expect(["n1", "blog", "bank"].filter((name) => text.includes(name))).toEqual(["n1", "blog"]);
+  }
+  expect((await get("/targets?namespace=bank", limited)).status).toBe(403);
+});
+
+test("the example gives the token only to the discovery and to the job that scrapes machines", async () => {
+  const text = await Bun.file(join(import.meta.dir, "../../examples/prometheus.yaml")).text();
+  const { files } = Bun.YAML.parse(text) as { files: { path: string; content: string }[] };
+  const config = Bun.YAML.parse(files.find(({ path }) => path.endsWith("prometheus.yml"))?.content ?? "");
+  expect(
+    (config as { scrape_configs: object[] }).scrape_configs.filter((job) => "authorization" in job),
+  ).toMatchObject([
+    {
+      relabel_configs: expect.arrayContaining([
+        { source_labels: ["__meta_muster_kind"], regex: "node", action: "keep" },
+      ]),
+    },
+  ]);
 });
 
 test.each(["true", "0", "65536", "9100?x=1", "9100/a?b", "/metrics"])(

@@ -9,7 +9,7 @@ import { errorMessage } from "../model/error-message.ts";
 import { rootCaller } from "../model/permissions/caller.ts";
 import { ProblemError } from "../model/problems/problem.ts";
 import type { NodeApi } from "../node/node-api.ts";
-import { bearerAuthenticator } from "./access-token.ts";
+import { bearerAuthenticator, grantAuthenticator } from "./access-token.ts";
 import { frameBytesMax } from "../api/exec-frames.ts";
 import type { ExecSocket } from "./http/exec-socket.ts";
 import { scrapeEndpoints } from "./endpoints/fleet-endpoints.ts";
@@ -33,7 +33,7 @@ export interface ApiOptions {
     readonly port: number;
     readonly token: string;
   };
-  /** Also serve `/metrics` and `/targets`, and nothing else, on this address. There is no authentication. */
+  /** Also serve `/metrics` and `/targets`, and nothing else, on this address, to holders of a token. */
   readonly metrics?: { readonly hostname: string; readonly port: number };
   /** Also serve each user who has access, on a separate socket. */
   readonly users?: UserSocketsOptions;
@@ -106,7 +106,7 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
       port = listen(at, handlersFor(bearerAuthenticator(token)), "--api-port");
     }
     if (metrics !== undefined) {
-      const routes = createRoutes(scrapeEndpoints, parts, () => rootCaller);
+      const routes = createRoutes(scrapeEndpoints, parts, grantAuthenticator(api.access));
       metricsPort = listen(metrics, handlers(routes, meter), "--metrics-listen");
     }
     programs = options.programs && new ProgramSockets(api.access, serve, options.programs);

@@ -139,3 +139,11 @@ async function writeFiles(files: string, image: Image): Promise<void> {
       await copyFile(await realpath(library), await place(library));
   }
 }
+
+/** Returns `examples/prometheus.yaml` with a new token, as the monitoring guide describes. */
+export async function prometheusExample(fleet: Fleet): Promise<string> {
+  const grant = "access add prometheus --role viewer -A --token --expires 1d";
+  const token = (await fleet.text("n1", ...grant.split(" "))).trim();
+  const text = await Bun.file(join(import.meta.dir, "../../examples/prometheus.yaml")).text();
+  return text.replace("content: YOUR-TOKEN", `content: ${token}`);
+}

@@ -12,7 +12,7 @@ import { innerPid, isAlive } from "../../src/lab/processes.ts";
 import { defined } from "../../src/model/assert.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
-import { examplePrograms, pushExampleImages } from "./example-images.ts";
+import { examplePrograms, prometheusExample, pushExampleImages } from "./example-images.ts";
 import { Fleet } from "./fleet.ts";
 import { canReplicate } from "./replicated-lab.ts";
 
@@ -24,10 +24,10 @@ const directory = join(import.meta.dir, "../../examples");
 const backups = ["backups/mariadb.yaml", "backups/postgresql.yaml", "backups/sqlite.yaml"];
 let fleet: Fleet;
 
-function apply(file: string): Promise<string> {
+async function apply(file: string): Promise<string> {
   let path = join(directory, file);
   if (file === "prometheus.yaml") {
-    const impatient = readFileSync(path, "utf8").replaceAll(/^( +for:) \w+$/gm, "$1 0s");
+    const impatient = (await prometheusExample(fleet)).replaceAll(/^( +for:) \w+$/gm, "$1 0s");
     writeFileSync((path = join(fleet.directory, file)), impatient);
   }
   return fleet.text("n1", "apply", "-f", path, "--wait", "--timeout", "2m");

@@ -5,7 +5,7 @@ import { GitRepository } from "../git-repository.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { clients, exampleOf, guide, machineOf, prepareGuide, type } from "./backup-guide.ts";
 import type { IngressLab } from "./ingress-lab.ts";
-import { exampleImages, pushExampleImages } from "./example-images.ts";
+import { exampleImages, prometheusExample, pushExampleImages } from "./example-images.ts";
 import { type Fleet, registryHost } from "./fleet.ts";
 
 export const site = "shop.example.org";
@@ -99,7 +99,7 @@ export class ShopLab {
     await type(fleet, this.here, `${create}\n${scale}`);
     // Each missed run doubles the delay before a recovery is reported, and the default could outlast the test.
     await add("notify", `json=http://${switchAddress4}:8080/`, "patience=2s");
-    const prometheus = `place: { on: [node=${this.here}] }\n${await Bun.file(join(examples, "prometheus.yaml")).text()}`;
+    const prometheus = `place: { on: [node=${this.here}] }\n${await prometheusExample(fleet)}`;
     await fleet.text("n1", "apply", "-f", join(examples, "collector.yaml"));
     await fleet.withInput("n1", prometheus, "apply", "-f", "-", "--wait", "--timeout", "5m");
   }

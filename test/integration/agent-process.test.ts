@@ -191,10 +191,17 @@ test.skipIf(!isAble)("a detached agent logs only JSON lines, from start to exit"
 
 const hasPromtool = canRun("the Prometheus metrics check", ["promtool"]);
 test.skipIf(!isAble || !hasPromtool)("the metrics pass promtool's checks", async () => {
-  await first.client.status();
+  const { token } = await first.client.grantAccess({
+    name: "prometheus",
+    role: "viewer",
+    token: true,
+    ttlMs: 3_600_000,
+  });
+  const header = `Authorization: Bearer ${token}`;
   const url = `http://127.0.0.1:${metricsPort}/metrics`;
   // The second response also counts the first request.
-  const scrape = () => Bun.spawn(["curl", "--silent", "--fail", "--noproxy", "*", url]).stdout.text();
+  const scrape = () =>
+    Bun.spawn(["curl", "--silent", "--fail", "--noproxy", "*", "-H", header, url]).stdout.text();
   await scrape();
   const text = await scrape();
   for (const name of [

@@ -188,7 +188,13 @@ function fleetFor(api: FleetApi, caller: Caller): FleetApi {
       return api.listNodes(query);
     },
     metrics: async () => (await api.metrics()).map((family) => filterMetrics(caller, family)),
-    targets: refuse,
+    async targets(query) {
+      requirePermission(caller, "look", query?.namespace);
+      return (await api.targets(query)).filter(
+        ({ labels: { __meta_muster_namespace: namespace } }) =>
+          namespace === undefined || hasNamespace(caller, namespace),
+      );
+    },
     async promises(scope, selection) {
       requirePermission(caller, "look", selection?.namespace);
       const { promises, ...rest } = await api.promises(scope, selection);

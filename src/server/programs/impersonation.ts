@@ -4,18 +4,14 @@
  * One connection carries the requests of several users, so a loss of permissions aborts individual requests
  * and leaves the connection open.
  */
-import { timingSafeEqual } from "node:crypto";
-import type { AccessApi } from "../../api/access.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { accountPattern, formatCaller, covers, type Grant } from "../../model/permissions/access.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
 import { tokenHeader, unknownTokenProblem } from "../../model/permissions/token.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { sha256Hex } from "../../wire/encoding/digest.ts";
+import { loadedGrants, tokenGrant, type KnownAccess } from "../access-token.ts";
 import { asHeader } from "../http/requests.ts";
-
-export type KnownAccess = Pick<AccessApi, "current" | "hasCaughtUp">;
 
 export class Impersonation {
   readonly #program: Caller;
@@ -75,16 +71,8 @@ export class Impersonation {
 
   #grantOf(headers: Headers): Grant | undefined {
     const [name, token] = [headers.get(asHeader), headers.get(tokenHeader)];
-    // Until the grants are loaded, a valid token would look unknown and the client would give up. Return a
-    // retryable error instead.
-    if ((name ?? token) !== null && !this.#access.hasCaughtUp())
-      throw new ProblemError({
-        code: "stopping",
-        message: "this agent has just started and has not loaded the access grants yet",
-        next: "retry in a few seconds",
-      });
     if (token === null) return name === null ? undefined : this.#accountGrant(name);
-    if (name === null) return this.#tokenGrant(token);
+    if (name === null) return tokenGrant(this.#access, token);
     throw new ProblemError({
       code: "invalid-request",
       message: `send ${asHeader} or ${tokenHeader}, not both`,
@@ -94,7 +82,7 @@ export class Impersonation {
   #accountGrant(name: string): Grant {
     if (!accountPattern.test(name))
       throw new ProblemError({ code: "invalid-request", message: `${asHeader} must name exactly one user` });
-    const grant = this.#access.current().find((one) => one.name === name);
+    const grant = loadedGrants(this.#access).find((one) => one.name === name);
     if (grant !== undefined && grant.token === undefined) return grant;
     const subject = `${formatCaller(this.#program)} and acts for ${name}`;
     throw new ProblemError(
@@ -110,18 +98,5 @@ export class Impersonation {
             next: `send the user's token in the header ${tokenHeader}`,
           },
     );
-  }
-
-  /**
-   * Returns the token's grant. Compares against every digest in constant time, so the duration depends only
-   * on the number of grants.
-   */
-  #tokenGrant(token: string): Grant {
-    const shown = Buffer.from(sha256Hex(token));
-    const [grant] = this.#access
-      .current()
-      .filter((one) => one.token !== undefined && timingSafeEqual(shown, Buffer.from(one.token.sha256)));
-    if (grant === undefined) throw new ProblemError(unknownTokenProblem);
-    return grant;
   }
 }

@@ -11,7 +11,8 @@ import { Relay } from "../users/relay.ts";
 import { problemOf } from "../http/problem-status.ts";
 import type { ApiServer } from "../http/requests.ts";
 import type { RequestObserverFactory } from "../http/request-observer.ts";
-import { Impersonation, type KnownAccess } from "./impersonation.ts";
+import type { KnownAccess } from "../access-token.ts";
+import { Impersonation } from "./impersonation.ts";
 
 /**
  * Connection limit for all replicas on a machine together. In addition, each replica has the same limit as
