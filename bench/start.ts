@@ -148,10 +148,11 @@ async function startTwice({ binary, fresh, again, command }: Build, directory: s
 
 async function fleetOfThree({ name, binary }: Build): Promise<readonly MusterSubject[]> {
   const first = await started(binary, `${name}-node-1`);
-  const invite: { readonly token: string } = JSON.parse(await first.cli("invite", "--json"));
   const agents = [first];
-  for (const number of [2, 3])
+  for (const number of [2, 3]) {
+    const invite: { readonly token: string } = JSON.parse(await first.cli("invite", "--json"));
     agents.push(await started(binary, `${name}-node-${number}`, "--invite", invite.token));
+  }
   for (const agent of agents)
     await until("all three know each other", 30_000, async () => (await agent.status())?.members.alive === 3);
   return agents;

@@ -170,9 +170,9 @@ export class MusterClient {
     return this.#json("DELETE /v1/nodes", { query: { node, force } });
   }
 
-  /** With `once`, the invite admits only one machine. */
-  invite(ttlMs: number, once = false, id?: string) {
-    return this.#json("POST /v1/invites", { body: { ttlMs, ...(once && { once }), ...(id && { id }) } });
+  /** Always sends `once`, because an agent of protocol 6 would otherwise create a reusable invite. */
+  invite(ttlMs: number, once = true, id?: string) {
+    return this.#json("POST /v1/invites", { body: { ttlMs, once, ...(id && { id }) } });
   }
 
   invites() {

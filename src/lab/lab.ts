@@ -6,6 +6,7 @@
 import { existsSync, mkdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { nodeOptions } from "../cli/machine/agent/up-settings.ts";
+import { MusterClient } from "../client/muster-client.ts";
 import { prepareCgroups, processesByContainer, removeCgroups, thawCgroups } from "./cgroups.ts";
 import { command } from "./command.ts";
 import { createSystemDirectories, installedProgram, mountSystemDirectories } from "./empty-machine.ts";
@@ -429,8 +430,7 @@ export class Lab {
     if (first === undefined) return;
     await this.#startAgent(first, []);
     if (rest.length === 0) return;
-    const invite = await command(this.commandFor(first.name, ["muster", "invite", "--ttl", "1h", "--json"]));
-    const { token }: { token: string } = JSON.parse(invite);
+    const { token } = await new MusterClient(this.socketOf(first.name)).invite(3_600_000, false);
     const scheme = this.#file.transport?.includes("tls") === false ? "ws://" : "";
     const join = ["--join", `${scheme}${machineAddress4(first.index)}:${agentPort}`, "--invite", token];
     await Promise.all(rest.map((one) => this.#startAgent(one, join)));

@@ -14,6 +14,7 @@ const knownNames: ReadonlySet<string> = new Set([
   "csi",
   "identity",
   "images",
+  "join-key",
   "leases",
   "lost+found",
   "muster.db",

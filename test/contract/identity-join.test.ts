@@ -80,6 +80,11 @@ async function startMember(
   return transport;
 }
 
+async function joinAs(name: string, token: string, addresses: readonly string[] = []): Promise<Identity> {
+  const options = { dataDirectory: join(directory, name), addresses, token };
+  return (await joinFleet({ dial: requestJoin }, options)).identity;
+}
+
 async function codeOf(promise: Promise<unknown>): Promise<string> {
   try {
     await promise;
@@ -204,7 +209,7 @@ test("a joining machine gets the fleet's view size, and another size or an earli
   const webSocket = { isOnly: true, listen: "127.0.0.1:0", url: undefined };
   for (const more of [{ invite }, { viewSize: 10 }])
     expect(await start("late", { ...more, webSocket }).catch(String)).toContain("only the WebSocket");
-  expect(await readdir(directory)).toEqual(["first"]);
+  expect(await loadIdentity(join(directory, "late"))).toBeUndefined();
   expect((await start("late", { invite })).viewSize).toBe(10);
   expect(await start("late", { viewSize: 48 }).catch(String)).toContain("cannot change");
   expect((await start("late", {})).viewSize).toBe(10);
@@ -251,6 +256,44 @@ test("a single-use invite admits one machine, and only at the member that create
   await expect(join1("third", single(), others)).rejects.toThrow("valid only at the machine that created it");
   await expect(join1("third", single().replace("muster2", "muster1"))).rejects.toThrow("damaged");
   expect((await join1("third", single(), [...others, ...addresses])).fingerprint).toBe(first.fingerprint);
+});
+
+test("of machines that use one single-use invite at once through two members, one is admitted", async () => {
+  const first = await createIdentity("home");
+  const addresses = (await startMember(first)).addresses();
+  const second = await joinAs("second", createInvite(first, { ttlMs, addresses, nowMs }).token);
+  const others = (await startMember(second)).addresses();
+  const { token } = createInvite(first, { ttlMs, addresses, nowMs, isSingle: true });
+  const routes = [addresses, others, addresses, [...others, ...addresses]];
+  const codes = await Promise.all(routes.map((route, at) => codeOf(joinAs(`new${at}`, token, route))));
+  expect(codes.toSorted()).toEqual(["ok", "refused", "refused", "refused"]);
+});
+
+test("only the machine whose join was interrupted can use its single-use invite again", async () => {
+  const first = await createIdentity("home");
+  const addresses = (await startMember(first)).addresses();
+  const { token } = createInvite(first, { ttlMs, addresses, nowMs, isSingle: true });
+  const dataDirectory = join(directory, "late");
+  const dial: JoinDial = (...args) => requestJoin(...args).then(() => Promise.reject(new Error("lost")));
+  expect(await codeOf(joinFleet({ dial }, { dataDirectory, addresses, token }))).toBe("unreachable");
+  expect(await joinAs("other", token).catch(String)).toContain("already been used");
+  expect(await codeOf(joinAs("late", token))).toBe("ok");
+  expect(await readdir(dataDirectory)).toEqual(["identity"]);
+});
+
+test("no member of a restored fleet accepts an earlier invite, whatever its date", async () => {
+  const files = await createFleet({ name: "home" });
+  const lost = saveIdentity(join(directory, "lost"), { ...files, restoreId: "earlier" });
+  const first = saveIdentity(join(directory, "first"), { ...files, restoreId: "latest" });
+  const tokenOf = (creator: Identity) => createInvite(creator, { ttlMs, addresses: [], nowMs }).token;
+  const addresses = (await startMember(first)).addresses();
+  await joinAs("second", tokenOf(first), addresses);
+  const second = defined(await loadIdentity(join(directory, "second")), "the second identity");
+  const others = (await startMember(second)).addresses();
+  for (const route of [addresses, others])
+    for (const creator of [lost, { ...lost, restoreId: undefined }])
+      expect(await joinAs("third", tokenOf(creator), route).catch(String)).toContain("restore from a backup");
+  expect(await codeOf(joinAs("third", tokenOf(first), others))).toBe("ok");
 });
 
 test("the invite store lists valid invites, and a revoked invite is rejected", async () => {

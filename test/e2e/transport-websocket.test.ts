@@ -112,7 +112,7 @@ describe.skipIf(!canRun("the WebSocket lab", ["tinyproxy", "haproxy", "openssl",
       const firewall = `table inet office { chain out { type filter hook postrouting priority 0; ip daddr ${host} tcp dport 3128 accept; oifname "eth0" drop; }; }`;
       await fleet.lab("exec", "n2", "--", "nft", firewall);
       await up("n1");
-      token = (await fleet.text("n1", "invite", "--token")).trim();
+      token = (await fleet.text("n1", "invite", "--reusable", "--token")).trim();
       await Promise.all(machines.slice(2).map((machine) => up(machine, "--invite", token)));
     });
     afterAll(async () => {

@@ -222,7 +222,7 @@ test.skipIf(!isAble || !hasPromtool)("the metrics pass promtool's checks", async
 test.skipIf(!isAble)("a machine joins with an invite file, and no secret is logged", async () => {
   const invite = await muster("invite", "--token", "--data-dir", join(directory, "n1"));
   const token = invite.out.trim();
-  expect(token).toStartWith("muster1.");
+  expect(token).toStartWith("muster2.");
   const path = join(directory, "invite");
   writeFileSync(path, `# for n2\n${token}\n`);
   const flags = ["--listen", `127.0.0.1:${freePort()}`, "--join", `127.0.0.1:${port}`, "--invite-file", path];

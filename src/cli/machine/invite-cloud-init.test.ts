@@ -16,7 +16,7 @@ test.each([
   ["--cloud-init --installed -- --zome a", "unknown option"],
   ["--cloud-init --installed -- --detach", "invite --cloud-init cannot pass --detach"],
   ["--cloud-init --installed --reusable -- --name a", "cannot share one --name"],
-  ["--reusable", "require --cloud-init"],
+  ["--installed", "require --cloud-init"],
   ["lsit", "unknown command"],
 ])("invite %s is refused and creates no invite", async (words, message) => {
   expect(await node.muster(`invite ${words}`)).toEqual({

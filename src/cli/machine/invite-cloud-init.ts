@@ -13,7 +13,6 @@ import { parseUpFlags, singleMachineFlags } from "./agent/remote-up-flags.ts";
 interface Flags extends AgentFlags {
   readonly json?: true;
   readonly ttl: number;
-  readonly once?: true;
   readonly token?: true;
   readonly url?: string;
   readonly sha256?: string;
@@ -29,7 +28,6 @@ export async function printUserData(
 ): Promise<void> {
   const isReusable = flags.reusable === true;
   if (flags.token === true) throw usageFailure("--token and --cloud-init cannot be used together");
-  if (isReusable && flags.once === true) throw usageFailure("--once and --reusable cannot be used together");
   const download = downloadOf(flags);
   if (words.some((word) => /\p{Cc}/u.test(word)))
     throw usageFailure("a flag for the agent contains a control character");

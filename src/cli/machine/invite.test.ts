@@ -7,8 +7,8 @@ test("invites are listed until they expire, and a revoked invite is invalid on e
   const node = await createMemoryNode({ nodes: 3 });
   const { muster, world } = node;
   try {
-    await muster("invite --ttl 2h");
-    await muster("invite --once");
+    await muster("invite --ttl 2h --reusable");
+    await muster("invite");
     const rows = (await muster("invite ls")).out.split("\n").map((row) => row.split(/ {2,}/));
     expect(rows).toEqual([
       ["INVITE", "MADE BY", "AGE", "ENDS IN", "LETS IN"],
@@ -31,12 +31,25 @@ test("invites are listed until they expire, and a revoked invite is invalid on e
   }
 });
 
+test("a request that does not mention reuse gets a single-use invite", async () => {
+  const node = await createMemoryNode();
+  try {
+    const body = JSON.stringify({ ttlMs: 60_000 });
+    const headers = { "content-type": "application/json" };
+    await fetch("http://muster/v1/invites", { unix: node.socketPath, method: "POST", headers, body });
+    expect((await node.muster("invite --once --reusable")).code).toBe(2);
+    expect((await node.agent.fleet.invites.list()).invites).toMatchObject([{ once: true }]);
+  } finally {
+    await node.close();
+  }
+});
+
 test("a member that was offline during a revocation learns of it before it accepts the invite", async () => {
   const node = await createMemoryNode({ nodes: 3 });
   const { muster, world } = node;
   const third = world.node(3);
   try {
-    await muster("invite");
+    await muster("invite --reusable");
     world.powerOff(third);
     expect((await muster("invite rm 0001")).errors).toContain(
       "could not notify n3; a node checks with the others",

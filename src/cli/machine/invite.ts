@@ -37,13 +37,13 @@ export function registerInvite(program: Program, context: CliContext): void {
     });
   invite
     .option("--ttl <duration>", "how long the token is valid, at most 30d", flag(parseTtl), 3_600_000)
-    .option("--once", "allow only one machine to join, and only through this node or its relay")
+    .option("--once", "allow one machine to join, through this node or its relay (the default)")
+    .option("--reusable", "allow any number of machines to join, through any node")
     .option("--token", "print only the token, for example to write it to a file")
     .option("--cloud-init", "print cloud-init user data that makes one machine join")
     .option("--url <url>", "with --cloud-init: where the machine downloads the muster executable")
     .option("--sha256 <checksum>", "with --url: the SHA-256 checksum of the executable")
     .option("--installed", "with --cloud-init: the machine's image already has Muster")
-    .option("--reusable", "with --cloud-init: allow any number of machines to join")
     .argument("[flags...]", "with --cloud-init: flags for `muster up`; put -- before them")
     .action(async (words, options, command) => {
       const flags = command.optsWithGlobals();
@@ -52,19 +52,20 @@ export function registerInvite(program: Program, context: CliContext): void {
           `unknown command ${JSON.stringify(words[0])}`,
           "the subcommands of invite are ls and rm",
         );
+      const isReusable = options.reusable === true;
+      if (isReusable && options.once === true)
+        throw usageFailure("--once and --reusable cannot be used together");
       if (options.cloudInit === true)
         return (await import("./invite-cloud-init.ts")).printUserData(context, flags, words);
-      if ((options.url ?? options.sha256 ?? options.installed ?? options.reusable ?? words[0]) !== undefined)
-        throw usageFailure(
-          "--url, --sha256, --installed, --reusable and flags for the agent require --cloud-init",
-        );
-      const response = await connect(flags, context).invite(options.ttl, options.once === true);
+      if ((options.url ?? options.sha256 ?? options.installed ?? words[0]) !== undefined)
+        throw usageFailure("--url, --sha256, --installed and flags for the agent require --cloud-init");
+      const response = await connect(flags, context).invite(options.ttl, !isReusable);
       await show(context, flags, response, ({ token, expiresAtMs, join }) =>
         options.token === true
           ? `${token}\n`
           : [
               ...joinCommands(join, token),
-              `# valid until ${new Date(expiresAtMs).toISOString()}; ${options.once === true ? "the first machine to use the token" : "any machine with the token"} can join`,
+              `# valid until ${new Date(expiresAtMs).toISOString()}; ${isReusable ? "any machine with the token can join" : "one machine can join (--reusable admits several)"}`,
               "",
             ].join("\n"),
       );

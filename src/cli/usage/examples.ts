@@ -10,7 +10,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster up --detach",
     "muster up --join 10.0.0.1:7440 --invite-file /etc/muster/invite",
     "muster up --zone rack2 --label disk=ssd --memory 12Gi",
-    "muster up --detach --restore fleet.backup",
+    "muster up --detach --restore fleet.backup --passphrase-file /root/passphrase",
     "muster up --show-config",
   ],
   down: ["muster down", "muster down --keep", "muster down --forget"],
@@ -51,7 +51,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   invite: [
     "muster invite",
     "muster invite --ttl 10m --token > invite",
-    "muster invite --once",
+    "muster invite --reusable",
     "muster invite --cloud-init --installed -- --zone a",
     "muster invite ls",
     "muster invite rm 1a2b3c4d",
@@ -88,7 +88,6 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster access rm ann",
   ],
   backup: [
-    "muster backup fleet.backup",
     "muster backup fleet.backup --passphrase-file /root/passphrase --force",
     "muster backup - --passphrase-file /root/passphrase | ssh vault 'cat > fleet.backup'",
   ],

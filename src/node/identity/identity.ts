@@ -25,7 +25,7 @@ import { isViewSize } from "../../model/fleet/view-size.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { keyChainSchema } from "../../wire/membership/key-chain.ts";
 import { IdentityError } from "./identity-error.ts";
-import { nodeIdOfKey, publicKeyOf, rawOf } from "./keys.ts";
+import { createKeyPem, nodeIdOfKey, publicKeyOf, rawOf } from "./keys.ts";
 
 export interface Identity {
   readonly id: NodeId;
@@ -56,12 +56,21 @@ export interface Identity {
   readonly proofPem?: string;
   /** Set if the fleet has partial views. */
   readonly viewSize?: number | undefined;
+  /** A random ID of the fleet's latest restore from a backup. Machines from before that restore lack it. */
+  readonly restoreId?: string | undefined;
 }
 
 /** The stored parts of an identity. The other fields are derived from them. */
 export type IdentityFiles = Pick<
   Identity,
-  "keyPem" | "certificatePem" | "rootPem" | "issuingKeyPem" | "datagramKey" | "proofPem" | "viewSize"
+  | "keyPem"
+  | "certificatePem"
+  | "rootPem"
+  | "issuingKeyPem"
+  | "datagramKey"
+  | "proofPem"
+  | "viewSize"
+  | "restoreId"
 > & {
   /** Undefined if the fleet's keys have never been rotated. */
   readonly chain?: KeyChain;
@@ -69,6 +78,7 @@ export type IdentityFiles = Pick<
 
 /** Path relative to the data directory. */
 export const identityDirectory = "identity";
+const joinKeyName = "join-key";
 export const fileNames = {
   key: "node-key.pem",
   certificate: "node-certificate.pem",
@@ -76,6 +86,7 @@ export const fileNames = {
   issuingKey: "fleet-key.pem",
   datagramKey: "datagram-key",
   viewSize: "view-size",
+  restoreId: "restore-id",
   copyOf: "copy-of",
   changes: "fleet-key-changes.json",
 };
@@ -134,6 +145,7 @@ export async function loadIdentity(dataDirectory: string): Promise<Identity | un
     issuingKeyPem: read(fileNames.issuingKey),
     datagramKey: new Uint8Array(Buffer.from(read(fileNames.datagramKey).trim(), "hex")),
     ...(existsSync(join(directory, fileNames.viewSize)) && { viewSize: Number(read(fileNames.viewSize)) }),
+    ...(existsSync(join(directory, fileNames.restoreId)) && { restoreId: read(fileNames.restoreId) }),
   };
   return checkIdentity(
     existsSync(join(directory, fileNames.changes)) ? withChanges(files, read(fileNames.changes)) : files,
@@ -179,11 +191,24 @@ export function saveKeyChanges(
   dataDirectory: string,
   changes: Pick<Identity, "chain" | "certificatePem" | "proofPem">,
 ): void {
-  replaceFile(dataDirectory, fileNames.changes, JSON.stringify(changes));
+  replaceFile(join(dataDirectory, identityDirectory), fileNames.changes, JSON.stringify(changes));
 }
 
-function replaceFile(dataDirectory: string, name: string, text: string): void {
-  const directory = join(dataDirectory, identityDirectory);
+/**
+ * Returns the key with which this machine uses a single-use invite. The key stays on disk until the machine has an
+ * identity, because a retry after an interrupted join is accepted only with the same key.
+ */
+export function joinKeyFor(dataDirectory: string, inviteId: string): string {
+  const path = join(dataDirectory, joinKeyName);
+  const stored = existsSync(path) ? readFileSync(path, "utf8") : "";
+  if (stored.startsWith(inviteId)) return stored.slice(inviteId.length);
+  const keyPem = createKeyPem();
+  mkdirSync(dataDirectory, { recursive: true });
+  replaceFile(dataDirectory, joinKeyName, inviteId + keyPem);
+  return keyPem;
+}
+
+function replaceFile(directory: string, name: string, text: string): void {
   const staged = join(directory, `${name}.part`);
   // A killed agent may have left a partly written file.
   rmSync(staged, { force: true });
@@ -222,6 +247,7 @@ export function saveIdentity(
     write(fileNames.issuingKey, files.issuingKeyPem);
     write(fileNames.datagramKey, `${hexOf(files.datagramKey)}\n`);
     if (files.viewSize !== undefined) write(fileNames.viewSize, `${files.viewSize}\n`);
+    if (files.restoreId !== undefined) write(fileNames.restoreId, files.restoreId);
     const { chain, certificatePem } = identity;
     if (chain.changes.length > 0) write(fileNames.changes, JSON.stringify({ chain, certificatePem }));
     for (const [name, text] of Object.entries(others)) write(name, text);
@@ -234,6 +260,7 @@ export function saveIdentity(
     rmSync(staging, { recursive: true, force: true });
     throw cause;
   }
+  rmSync(join(dataDirectory, joinKeyName), { force: true });
   sync(dataDirectory);
   return identity;
 }

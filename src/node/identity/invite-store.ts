@@ -68,7 +68,7 @@ export class InviteStore {
   /**
    * Durably marks a single-use invite as used. Call this before the machine is admitted. Returns false if
    * another machine has used the invite. The same machine may use it again, because a machine repeats its
-   * request for each join address, and after a lost response.
+   * request for each join address, and after an interruption.
    */
   async spend({ id, expiresAtMs }: Invite, publicKey: string): Promise<boolean> {
     return (await this.#spent.add({ id, expiresAtMs, publicKey })).publicKey === publicKey;

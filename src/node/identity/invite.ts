@@ -31,6 +31,8 @@ export interface Invite {
    * number of times.
    */
   readonly admitter?: NodeId | undefined;
+  /** The creator's `Identity.restoreId`. */
+  readonly restoreId?: string | undefined;
 }
 
 export interface NewInvite {
@@ -57,6 +59,7 @@ const inviteSchema = v.object({
   madeAtMs: v.optional(v.pipe(v.number(), v.safeInteger())),
   id: v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/)),
   admitter: v.optional(v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/))),
+  restoreId: v.optional(v.string()),
 });
 
 export function newInviteId(): string {
@@ -81,7 +84,7 @@ export function createInvite(
     expiresAtMs: Math.round(options.nowMs + Math.min(options.ttlMs, inviteTtlMsMax)),
     madeAtMs: Math.round(options.nowMs),
     id: options.id ?? newInviteId(),
-    ...(options.isSingle === true ? { admitter: identity.id } : {}),
+    ...(options.isSingle === true ? { admitter: identity.id } : { restoreId: identity.restoreId }),
   };
   const prefix = options.isSingle === true ? singlePrefix : manyPrefix;
   const body = Buffer.from(JSON.stringify(invite)).toString("base64url");

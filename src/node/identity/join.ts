@@ -28,6 +28,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
   fingerprintOf,
   issuerOf,
+  joinKeyFor,
   loadIdentity,
   saveIdentity,
   saveKeyChanges,
@@ -93,6 +94,7 @@ const responseSchema = v.object({
   datagramKey: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
   chain: v.exactOptional(keyChainSchema),
   viewSize: v.exactOptional(viewSizeSchema),
+  restoreId: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
   /** Name of the responding member. */
   name: v.exactOptional(v.pipe(v.string(), v.maxLength(255))),
   members: v.array(
@@ -128,8 +130,8 @@ export interface Joined {
 }
 
 /**
- * Joins a fleet, using the first response unless a member objects. Writes to disk only on success. Rejects
- * with IdentityError.
+ * Joins a fleet, using the first response unless a member objects. Saves an identity only on success.
+ * Rejects with IdentityError.
  */
 export async function joinFleet(ports: { readonly dial: JoinDial }, options: JoinOptions): Promise<Joined> {
   const { known, isWebSocketOnly = false } = options;
@@ -137,7 +139,9 @@ export async function joinFleet(ports: { readonly dial: JoinDial }, options: Joi
     throw new IdentityError("exists", `${options.dataDirectory} already holds an identity`);
   // Leave the expiry check to the member, because the clock of a newly installed machine may be wrong.
   const invite = parseInvite(options.token);
-  const keyPem = known?.keyPem ?? createKeyPem();
+  const keyPem =
+    known?.keyPem ??
+    (invite.admitter === undefined ? createKeyPem() : joinKeyFor(options.dataDirectory, invite.id));
   const token = options.token.trim();
   const request = Buffer.from(
     JSON.stringify({
@@ -271,7 +275,11 @@ async function completeJoin(
           rootPem: response.rootPem,
           issuingKeyPem: response.issuingKeyPem,
           datagramKey: new Uint8Array(Buffer.from(response.datagramKey, "hex")),
-          ...omitUndefined({ chain: response.chain, viewSize: response.viewSize }),
+          ...omitUndefined({
+            chain: response.chain,
+            viewSize: response.viewSize,
+            restoreId: response.restoreId,
+          }),
         })
       : await rejoin(dataDirectory, joined.known, response);
   // The first entry of `members` is the node that responded, so add the dialled address, which is known to
@@ -366,6 +374,13 @@ export class JoinService {
         `this machine was removed from the fleet permanently; run ${commandName("leave")} on it, and then join as a new node`,
         { isObjection: true },
       );
+    const { viewSize, restoreId } = this.#identity;
+    // A backup has no revocations. A single-use invite needs no check, because only its creator accepts it.
+    if (restoreId !== undefined && invite.admitter === undefined && invite.restoreId !== restoreId)
+      throw invalidInviteError(
+        "refused",
+        "the invite or its creator is older than the fleet's restore from a backup",
+      );
     if (await this.#ports.isTakenBack(invite.id))
       throw invalidInviteError("refused", "the invite was revoked, or has expired");
     if (await this.#ports.isInDoubt?.(invite))
@@ -387,7 +402,7 @@ export class JoinService {
       issuingKeyPem,
       datagramKey: Buffer.from(datagramKey).toString("hex"),
       ...(chain.changes.length > 0 ? { chain: v.parse(keyChainSchema, sharedChain(chain)) } : {}),
-      ...omitUndefined({ name: this.#name, viewSize: this.#identity.viewSize }),
+      ...omitUndefined({ name: this.#name, viewSize, restoreId }),
       members: this.#ports.seeds().map(({ id, addresses }) => ({ id, addresses: [...addresses] })),
     };
     if (this.#ports.chain() !== chain)
@@ -421,7 +436,10 @@ export class JoinService {
   /** Uses up a single-use invite. Rejects if another node created it or another machine has used it. */
   async #spend(invite: Invite, publicKey: string): Promise<void> {
     if (invite.admitter !== this.#identity.id)
-      throw new IdentityError("refused", "this invite is valid only at the machine that created it");
+      throw new IdentityError(
+        "refused",
+        "this invite is single-use, and so valid only at the machine that created it",
+      );
     if (!(await this.#ports.inviteStore.spend(invite, publicKey)))
       throw invalidInviteError("refused", "the invite is single-use and has already been used");
   }

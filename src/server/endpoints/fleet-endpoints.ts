@@ -156,10 +156,10 @@ export const fleetEndpoints = [
     method: "POST",
     path: "/v1/invites",
     needs: "operate",
-    summary: "Create a join token, valid for at most 30 days",
+    summary: "Create a join token for at most 30 days; it admits one machine, unless once is false",
     takes: body(inviteSchema),
     response: json("invite", { status: 201 }),
-    handle: ({ api, given: { once, ...wanted } }) => api.fleet.invite({ ...wanted, isSingle: once === true }),
+    handle: ({ api, given: { once = true, ...wanted } }) => api.fleet.invite({ ...wanted, isSingle: once }),
   }),
   endpoint({
     method: "GET",

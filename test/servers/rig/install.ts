@@ -41,9 +41,10 @@ export async function installPackage(
 export async function startFleet(rig: Rig): Promise<void> {
   const first = rig.system("n1");
   await first.ssh("systemctl enable --now muster");
-  const token = await first.until("muster invite --token");
-  for (const system of rig.systems.slice(1))
+  for (const system of rig.systems.slice(1)) {
+    const token = await first.until("muster invite --token");
     await system.ssh("cat >>/etc/muster/muster.env; systemctl enable --now muster", `MUSTER_INVITE=${token}`);
+  }
   await untilAllAlive(rig);
 }
 
