@@ -63,11 +63,12 @@ async function isolate(node: SimulatedNode): Promise<void> {
 async function backUp(node: SimulatedNode, flags = "") {
   const data = mkdtempSync(join(directory, "data-"));
   const { id } = saveIdentity(data, await createFleet({ name: "muster" }));
+  await Bun.write(join(data, "passphrase"), "correct horse");
   const { fleet } = agentOf(node);
   const status = spyOn(fleet, "status").mockReturnValue({ ...fleet.status(), id });
   const ran = await muster(
     node,
-    `--socket ${socketOf(node)} --data-dir ${data} backup ${join(data, "fleet.backup")}${flags}`,
+    `--socket ${socketOf(node)} --data-dir ${data} backup ${join(data, "fleet.backup")} --passphrase-file ${join(data, "passphrase")}${flags}`,
   );
   status.mockRestore();
   return ran;

@@ -20,7 +20,7 @@ const backup: Backup = {
   ],
   missing: ["shop/lost"],
 };
-const file = writeBackup(backup, undefined, 0);
+const file = withContent((content) => content, 2);
 const encrypted = writeBackup(backup, "correct horse", 0);
 
 /** Returns the error message with which reading the file fails. */
@@ -33,19 +33,17 @@ function refusal(bytes: Uint8Array, passphrase?: string): string {
   return "none";
 }
 
-/** Returns a backup file with modified content and a valid checksum. */
+/** Returns an unencrypted file, as earlier releases wrote it, with modified content and a valid checksum. */
 function withContent(change: (content: Record<string, unknown>) => unknown, version = 1): Uint8Array {
-  const text = Buffer.from(file).toString();
-  const content = JSON.stringify(change(JSON.parse(text.slice(text.indexOf("\n")))));
+  const fleet = { ...backup.fleet, datagramKey: datagramKey.toHex() };
+  const content = JSON.stringify(change({ ...backup, fleet }));
   const header = { format: "muster-backup", version, sha256: sha256Hex(content) };
   return Buffer.from(`${JSON.stringify(header)}\n${content}`);
 }
 
 describe("a backup file", () => {
-  test("round-trips its content, both unencrypted and encrypted", () => {
-    expect(readBackup(file, "f", undefined)).toEqual(backup);
+  test("round-trips its content, and shows none of it", () => {
     expect(readBackup(encrypted, "f", "correct horse")).toEqual(backup);
-    expect(Buffer.from(file).includes("PRIVATE KEY")).toBe(true);
     for (const secret of ["PRIVATE KEY", "web", "app:1"])
       expect(Buffer.from(encrypted).includes(secret)).toBe(false);
   });
@@ -77,7 +75,7 @@ describe("a backup file", () => {
     );
   });
 
-  test.each([1, 2])("of format %d is read", (version) => {
+  test.each([1, 2])("of format %d is read without a passphrase if it is unencrypted", (version) => {
     const unchanged = withContent((content) => content, version);
     expect(readBackup(unchanged, "f", undefined)).toEqual(backup);
   });
@@ -107,7 +105,7 @@ describe("a backup file", () => {
   test("is not written if it would exceed the size limit for reading", () => {
     const large = singleContainer({ image: "app:1", env: { A: "x".repeat(backupBytesMax) } });
     const deployments = [{ epoch: 1, spec: { namespace: "n", name: "n", replicas: 1, template: large } }];
-    expect(() => writeBackup({ ...backup, deployments }, undefined, 0)).toThrow(
+    expect(() => writeBackup({ ...backup, deployments }, "correct horse", 0)).toThrow(
       "a backup is limited to 128 MiB",
     );
   });

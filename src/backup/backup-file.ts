@@ -1,6 +1,6 @@
 /**
- * The backup file format (docs/guides/backup.md): a JSON header line, followed by the content as JSON, either
- * unencrypted or encrypted with a passphrase.
+ * The backup file format (docs/guides/backup.md): a JSON header line, followed by the content as JSON,
+ * encrypted with a passphrase. Files of earlier releases may be unencrypted.
  */
 import { runFields } from "../wire/schemas/job.ts";
 import { createCipheriv, createDecipheriv, randomBytes, scryptSync } from "node:crypto";
@@ -106,7 +106,7 @@ const contentSchema = closedObject({
 });
 
 /** Serializes a backup. Throws ProblemError if the result exceeds `backupBytesMax`. */
-export function writeBackup(backup: Backup, passphrase: string | undefined, savedAtMs: number): Uint8Array {
+export function writeBackup(backup: Backup, passphrase: string, savedAtMs: number): Uint8Array {
   const { fleet, members, deployments, missing, people: users, quotas, stores, documents } = backup;
   const datagramKey = Buffer.from(fleet.datagramKey).toString("hex");
   const { rootPem, issuingKeyPem, chain } = fleet;
@@ -116,10 +116,9 @@ export function writeBackup(backup: Backup, passphrase: string | undefined, save
   const content = Buffer.from(
     `${JSON.stringify({ fleet: keys, members, deployments, missing, people: users, quotas, stores, documents })}\n`,
   );
-  const { bytes, ...encryption } =
-    passphrase === undefined ? { bytes: content } : encrypt(content, passphrase);
+  const { bytes, encrypted } = encrypt(content, passphrase);
   const savedAt = new Date(savedAtMs).toISOString();
-  const header = JSON.stringify({ format, version, savedAt, sha256: sha256Hex(bytes), ...encryption });
+  const header = JSON.stringify({ format, version, savedAt, sha256: sha256Hex(bytes), encrypted });
   const file = Buffer.concat([Buffer.from(`${header}\n`), bytes]);
   if (file.byteLength <= backupBytesMax) return file;
   throw new ProblemError({

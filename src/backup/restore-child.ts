@@ -19,13 +19,14 @@ import {
 import type { JoinDial } from "../node/identity/join.ts";
 import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../node/identity/keys.ts";
 import { restoredFiles } from "../node/identity/pending-restore.ts";
+import { accessNote } from "./access-note.ts";
 import { backupBytesMax, readBackup, type BackupMember, type FleetKeys } from "./backup-file.ts";
 import { withRestoreMarkers } from "./restore-markers.ts";
 
 const requestSchema = v.object({
   /**
    * If omitted, the child only checks that the backup is readable and that no node of the backed-up fleet is
-   * running.
+   * running. The child then prints the note about access.
    */
   dataDirectory: v.exactOptional(v.string()),
   file: v.string(),
@@ -49,9 +50,10 @@ export async function restoreMain(dial: JoinDial): Promise<number> {
     const { fleet, members, ...saved } = readBackup(readAll(file), file, passphrase);
     if (isPartial !== true) refuseGaps(file, saved.missing);
     const addresses = members.flatMap((member) => member.addresses);
-    if (dataDirectory === undefined)
+    if (dataDirectory === undefined) {
       await throwIfMembersAlive(file, fingerprintOf(fleet.rootPem), members, dial);
-    else {
+      await Bun.write(Bun.stdout, accessNote(saved.people?.access ?? []));
+    } else {
       const keys =
         viewSize === undefined || viewSize === fleet.viewSize ? fleet : await resized(fleet, viewSize);
       saveIdentity(
@@ -161,5 +163,5 @@ async function newMember(fleet: FleetKeys): Promise<IdentityFiles> {
     rootPem: fleet.rootPem,
     issuingKeyPem: fleet.issuingKeyPem,
   });
-  return { keyPem, certificatePem, ...fleet };
+  return { keyPem, certificatePem, ...fleet, restoreId: crypto.randomUUID() };
 }

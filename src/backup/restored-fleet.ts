@@ -19,10 +19,10 @@ export class RestoredFleet {
   }
 
   /**
-   * Validates the backup without changing anything. Rejects with ProblemError if the backup cannot be read or
-   * if machines of the backed-up fleet are still running.
+   * Validates the backup without changing anything, and returns a note for the user. Rejects with ProblemError
+   * if the backup cannot be read or if machines of the backed-up fleet are still running.
    */
-  check(): Promise<void> {
+  check(): Promise<string> {
     return this.#runChild(this.#source);
   }
 
@@ -30,11 +30,11 @@ export class RestoredFleet {
    * Writes the restored node identity and the list of deployments to recreate to `dataDirectory`, and
    * resolves once both are durable. Rejects with ProblemError.
    */
-  save(dataDirectory: string, viewSize?: number): Promise<void> {
-    return this.#runChild({ ...this.#source, dataDirectory, viewSize });
+  async save(dataDirectory: string, viewSize?: number): Promise<void> {
+    await this.#runChild({ ...this.#source, dataDirectory, viewSize });
   }
 
-  async #runChild(request: RestoreRequest): Promise<void> {
+  async #runChild(request: RestoreRequest): Promise<string> {
     const { exitCode, stdout, stderr } = await runProgram([...this.#selfCommand, "internal-restore"], {
       input: JSON.stringify(request),
       timeoutMs: childTimeoutMs,
@@ -45,6 +45,7 @@ export class RestoredFleet {
     });
     if (exitCode !== 0)
       throw new ProblemError(parseProblem(stdout, stderr.trim() || `exit code ${exitCode}`));
+    return stdout;
   }
 }
 

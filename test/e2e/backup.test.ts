@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "bun:test";
 import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { writeBackup } from "../../src/backup/backup-file.ts";
 import { containerResourcesDefault, singleContainer } from "../../src/model/deployment/template.ts";
 import type { DeploymentView, StatusView } from "../../src/model/views.ts";
@@ -15,6 +15,11 @@ import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, buildIfOld, missingTools, run, type Ran } from "./binary.ts";
 import { Fleet, registryHost, retried } from "./fleet.ts";
+
+const passphraseFile = join(mkdtempSync(join(tmpdir(), "muster-passphrase-")), "passphrase");
+writeFileSync(passphraseFile, "correct horse");
+afterAll(() => rmSync(dirname(passphraseFile), { recursive: true }));
+const secret = ["--passphrase-file", passphraseFile];
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -94,7 +99,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
   const groupOn = async (machine: string): Promise<string> => (await fleet.cohort(machine, "web")).group;
 
   async function backup(machine: string, to: string, ...flags: readonly string[]): Promise<Ran> {
-    return fleet.on(machine, "--data-dir", fleet.dataDirectory(machine), "backup", to, ...flags);
+    return fleet.on(machine, "--data-dir", fleet.dataDirectory(machine), "backup", to, ...secret, ...flags);
   }
 
   test("contains all deployments, is readable only by its owner, and never overwrites a file", async () => {
@@ -103,7 +108,8 @@ describe.skipIf(missing.length > 0)("a backup", () => {
       .client("n1")
       .documents.put({ namespace: "notes", name: "a", content: "hunter2", secret: true });
     prefix = await fleetOf("n1");
-    oldInvite = (await fleet.text("n1", "invite", "--token")).trim();
+    oldInvite = (await fleet.text("n1", "invite", "--reusable", "--token")).trim();
+    await fleet.text("n1", ..."access add ci --role editor -n shop --token --expires never".split(" "));
     const result = await backup("n2", file);
     expect([result.code, result.out]).toEqual([0, expect.stringContaining(`${file}: 2 deployments`)]);
     expect(statSync(file).mode & 0o777).toBe(0o600);
@@ -111,11 +117,13 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     expect([again.code, again.errors]).toEqual([1, expect.stringContaining("already exists")]);
   });
 
-  test("restores everything after all machines are lost, and earlier invites stay valid", async () => {
+  test("restores everything after all machines are lost, but no earlier invite or token", async () => {
     await Promise.all(fleet.machines.map(reinstall));
     // This node has no capacity, so the deployments wait for other machines.
-    const restored = await up("n1", "--restore", file, "--memory", "1Mi");
+    const restored = await up("n1", ...secret, "--restore", file, "--memory", "1Mi");
     expect([restored.code, restored.errors]).toEqual([0, ""]);
+    expect(restored.out).toContain("muster access add ci --role editor -n shop --token --expires never\n");
+    expect(await fleet.text("n1", "access", "ls")).toContain("token, expired");
     expect(await fleetOf("n1")).toBe(prefix);
     expect(await fleet.text("n1", "document", "get", "notes/a")).toBe("hunter2");
     const known = await fleet.json<readonly DeploymentView[]>("n1", "ps", "-A");
@@ -123,8 +131,13 @@ describe.skipIf(missing.length > 0)("a backup", () => {
       ["web", 3, 2],
       ["api", 2, 2],
     ]);
-    for (const machine of ["n2", "n3"]) {
-      const joined = await up(machine, "--join", addressOf("n1"), "--invite", oldInvite);
+    expect((await up("n2", "--invite", oldInvite)).errors).toContain("restore from a backup");
+    const invite = (await fleet.text("n1", "invite", "--reusable", "--token")).trim();
+    for (const [machine, member] of [
+      ["n2", "n1"],
+      ["n3", "n2"],
+    ] as const) {
+      const joined = await up(machine, "--join", addressOf(member), "--invite", invite);
       expect([machine, joined.code, joined.errors]).toEqual([machine, 0, ""]);
     }
     await fleet.untilAllAlive();
@@ -143,18 +156,18 @@ describe.skipIf(missing.length > 0)("a backup", () => {
 
   test("cannot be restored while its fleet is alive or on a fleet member, and changes nothing", async () => {
     await reinstall("n3");
-    const beside = await up("n3", "--restore", file);
+    const beside = await up("n3", ...secret, "--restore", file);
     expect([beside.code, beside.errors]).toEqual([1, expect.stringContaining("n1 (10.99.0.1:7440)")]);
     expect(readdirSync(fleet.dataDirectory("n3"))).toEqual([]);
     await fleet.text("n2", "down", "--keep");
-    const over = await up("n2", "--restore", file);
+    const over = await up("n2", ...secret, "--restore", file);
     expect([over.code, over.errors]).toEqual([1, expect.stringContaining("is already a member of a fleet")]);
     expect((await up("n2")).errors).toBe("");
   });
 
   test("restored behind a partition leaves one copy of each deployment after the partition heals", async () => {
     await fleet.lab("cut", "n3");
-    expect((await up("n3", "--restore", file)).errors).toBe("");
+    expect((await up("n3", ...secret, "--restore", file)).errors).toBe("");
     await fleet.lab("heal");
     await fleet.untilAllAlive();
     await untilAllRuns("n1");
@@ -174,7 +187,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
       expect((await backup("n2", second)).errors).toBe("");
       await fleet.lab("cut", "n3");
       await Promise.all(["n1", "n2"].map(reinstall));
-      expect((await up("n1", "--restore", second)).errors).toBe("");
+      expect((await up("n1", ...secret, "--restore", second)).errors).toBe("");
       const group = await groupOn("n1");
       await fleet.lab("heal");
       const { token } = await fleet.json<{ token: string }>("n1", "invite");
@@ -214,8 +227,8 @@ describe.skipIf(missing.length > 0)("a backup", () => {
       const directory = fleet.dataDirectory(left);
       for (const name of readdirSync(directory).filter((one) => /^(identity|muster\.db)/.test(one)))
         rmSync(join(directory, name), { recursive: true });
-      expect((await up(left, "--restore", last)).errors).toContain("add --partial");
-      expect((await up(left, "--restore", last, "--partial")).errors).toBe("");
+      expect((await up(left, ...secret, "--restore", last)).errors).toContain("add --partial");
+      expect((await up(left, ...secret, "--restore", last, "--partial")).errors).toBe("");
       await untilAllRuns(left);
       await fleet.untilExactly(left, "db", 1);
       expect(await fleet.text(left, "exec", "db", "--", "cat", "/data/file")).toBe("kept\n");
@@ -236,7 +249,10 @@ describe.skipIf(missing.length > 0)("a restore that is killed", () => {
       epoch: 1,
       spec: { namespace: "default", name, replicas: 0, template },
     }));
-    writeFileSync(file, writeBackup({ fleet, members: [], deployments, missing: [] }, undefined, Date.now()));
+    writeFileSync(
+      file,
+      writeBackup({ fleet, members: [], deployments, missing: [] }, "correct horse", Date.now()),
+    );
   });
   afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -257,7 +273,7 @@ describe.skipIf(missing.length > 0)("a restore that is killed", () => {
         "127.0.0.1:0",
       ];
       const env = { MUSTER_PEOPLE_DIR: "off" };
-      const agent = Bun.spawn([...words, "--restore", file], {
+      const agent = Bun.spawn([...words, ...secret, "--restore", file], {
         env: { ...process.env, ...env },
         stdio: ["ignore", "ignore", "ignore"],
       });
@@ -267,7 +283,7 @@ describe.skipIf(missing.length > 0)("a restore that is killed", () => {
       );
       agent.kill("SIGKILL");
       await agent.exited;
-      const again = await run([...words, "--detach", "--restore", file], env);
+      const again = await run([...words, "--detach", ...secret, "--restore", file], env);
       if (again.code !== 0) {
         expect(again.errors).toContain("muster up starts that fleet and resumes");
         expect(await run([...words, "--detach"], env)).toMatchObject({ code: 0, errors: "" });

@@ -58,11 +58,13 @@ describe.skipIf(missing.length > 0)("the view size", () => {
     "a restore keeps the size, and a restore with another size excludes former machines",
     async () => {
       const file = join(fleet.directory, "fleet.backup");
-      await fleet.text("n1", "backup", file, "--data-dir", fleet.dataDirectory("n1"));
+      await Bun.write(`${file}.passphrase`, "correct horse");
+      const source = [file, "--passphrase-file", `${file}.passphrase`];
+      await fleet.text("n1", "backup", ...source, "--data-dir", fleet.dataDirectory("n1"));
       await fleet.lab("kill-agent", "n2");
       for (const size of [10, 12]) {
         await erase("n1");
-        await up("n1", ["--restore", file, ...(size === 10 ? [] : [`--view-size=${size}`])]);
+        await up("n1", ["--restore", ...source, ...(size === 10 ? [] : [`--view-size=${size}`])]);
         expect(await fleet.client("n1").status()).toMatchObject({ view: { size } });
       }
       expect(await up("n2", await invite())).toContain("restored with another view size");

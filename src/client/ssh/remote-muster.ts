@@ -13,6 +13,8 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 export interface RemoteCommand<T> {
   /** The arguments after `muster`. */
   readonly words: readonly string[];
+  /** The command's standard input, which appears on no command line. */
+  readonly input?: string;
   /** The arguments to suggest after `sudo muster` if the account lacks permission. */
   readonly bySudo: string;
   /** Parses the output. Returns undefined if the output is not from this command. */
@@ -60,7 +62,7 @@ export async function runRemoteMuster<T>(
   const script = `unset MUSTER_HOST MUSTER_CONTEXT
     export MUSTER_DATA_DIR="\${MUSTER_DATA_DIR:-/var/lib/muster}"
     echo '${mark}'
-    exec muster ${args} </dev/null\n`;
+    printf %s ${shellQuote(command.input ?? "")} | muster ${args}\n`;
   const ran = await login.run(script, limits);
   const at = ran.out.indexOf(`${mark}\n`);
   const out = ran.out.subarray(at < 0 ? ran.out.length : at + mark.length + 1);

@@ -99,7 +99,7 @@ async function start(
 
 /** Returns the backup to restore, if any. The backup is validated before anything on this machine changes. */
 async function restoredFleet(
-  { restore, passphraseFile, partial }: UpFlags,
+  { restore, passphraseFile, partial, json }: UpFlags,
   { origins }: Settings,
   dataDirectory: string,
   context: CliContext,
@@ -116,11 +116,14 @@ async function restoredFleet(
       "--restore cannot be used with --join, --invite or --invite-file: a machine either restores a fleet or joins one",
       "restore on the first machine, then join the others to it",
     );
-  return restorable(
+  const { fleet, note } = await restorable(
     { file: restore, passphraseFile, isPartial: partial === true },
     dataDirectory,
     context.console.interrupted,
   );
+  // Printed now, because an interrupted restore resumes without the file. A detached agent's log takes no stdout.
+  await (json === true ? context.console.writeError(note) : context.console.write(note));
+  return fleet;
 }
 
 /** Returns the error for a socket that is in use, identifying the agent on it if possible. */

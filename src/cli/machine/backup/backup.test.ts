@@ -6,7 +6,7 @@ import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.
 import { waitFor } from "../../../../test/wait-for.ts";
 import { bytesOfContent } from "../../../model/container/file-content.ts";
 import { createFleet } from "../../../node/identity/bootstrap-fleet.ts";
-import { saveIdentity, type Identity } from "../../../node/identity/identity.ts";
+import { loadIdentity, saveIdentity, type Identity } from "../../../node/identity/identity.ts";
 import { readBackup, writeBackup } from "../../../backup/backup-file.ts";
 import { RestoredFleet } from "../../../backup/restored-fleet.ts";
 import { readRestored } from "../../../node/identity/pending-restore.ts";
@@ -40,16 +40,56 @@ afterEach(async () => {
 });
 afterAll(() => rmSync(directory, { recursive: true }));
 
-const backup = (text: string) => node.muster(`--socket ${node.socketPath} --data-dir ${data} backup ${text}`);
+const passphrase = "correct horse";
+const passphraseFile = join(directory, "passphrase");
+writeFileSync(passphraseFile, `${passphrase}\n`);
+const bare = (text: string) => node.muster(`--socket ${node.socketPath} --data-dir ${data} backup ${text}`);
+const backup = (text: string) => bare(`${text} --passphrase-file ${passphraseFile}`);
+const read = () => readBackup(readFileSync(file), file, passphrase);
+const program = [process.execPath, join(import.meta.dir, "../../../main.ts")];
+
+test("nothing is written without a passphrase, or with an empty one", async () => {
+  for (const text of [file, "-", `${file} --passphrase-file /dev/null`])
+    expect(await bare(text)).toMatchObject({
+      code: 2,
+      out: "",
+      errors: expect.stringContaining("passphrase"),
+    });
+  expect(existsSync(file)).toBe(false);
+});
+
+test("a restore ends every token, and prints commands that replace the tokens", async () => {
+  const grants = [
+    "ci --role editor -n 'pr-*' -n shop --token --expires 90d",
+    "wall --role viewer -A --token --expires never",
+  ];
+  const add = (text: string) => node.muster(`access add ${text.replaceAll("'", "")}`);
+  for (const text of [...grants, "ann --role viewer -n shop"]) await add(text);
+  await backup(file);
+  const [accounts, , ...commands] = (await new RestoredFleet(program, { file, passphrase }).check()).split(
+    "\n",
+  );
+  expect(accounts).toContain("regain access: ann;");
+  expect(commands).toEqual([...grants.map((text) => `  muster access add ${text}`), ""]);
+  await node.close();
+  node = await createMemoryNode();
+  await node.agent.access.restore(defined(read().people, "the grants"));
+  const inForce = () => node.agent.access.current().map(({ name }) => name);
+  expect(inForce()).toEqual(["ann"]);
+  expect((await node.muster("access ls")).out.match(/token, expired/g)).toHaveLength(2);
+  expect((await add("wall --role viewer -A --expires never")).errors).toContain("has expired");
+  for (const text of grants) await add(text);
+  expect(inForce()).toEqual(["ann", "ci", "wall"]);
+});
 
 test("the backup contains the keys from disk and the specs of all namespaces", async () => {
   await node.muster("run web --replicas 2");
   await node.muster("run web -n shop --name api");
   const ran = await backup(`${file} --json`);
   expect(ran).toMatchObject({ code: 0, errors: "" });
-  expect(JSON.parse(ran.out)).toMatchObject({ path: file, deployments: 2, encrypted: false, missing: [] });
+  expect(JSON.parse(ran.out)).toMatchObject({ path: file, deployments: 2, encrypted: true, missing: [] });
   expect(statSync(file).mode & 0o777).toBe(0o600);
-  const { fleet, members, deployments } = readBackup(readFileSync(file), file, undefined);
+  const { fleet, members, deployments } = read();
   expect(fleet.issuingKeyPem).toBe(identity.issuingKeyPem);
   expect(members.map(({ name }) => name)).toEqual(["n1"]);
   expect(deployments.map(({ epoch, spec }) => [epoch, spec.namespace, spec.name, spec.replicas])).toEqual([
@@ -71,12 +111,12 @@ test("a partial backup is restored only on request, and marks each namespace wit
   await node.muster("apply -f - -n shop", `{name: backup, image: web, ${fields}}`);
   spyOn(node.agent.fleet, "listNodes").mockResolvedValue({ nodes: [], coverage: 0.5 });
   await backup(`${file} --partial`);
-  const program = [process.execPath, join(import.meta.dir, "../../../main.ts")];
-  expect(await new RestoredFleet(program, { file }).check().catch(String)).toMatch(
+  expect(await new RestoredFleet(program, { file, passphrase }).check().catch(String)).toMatch(
     /lacks .* 50 % of the fleet/,
   );
   const restored = join(node.directory, "restored");
-  await new RestoredFleet(program, { file, isPartial: true }).save(restored);
+  await new RestoredFleet(program, { file, passphrase, isPartial: true }).save(restored);
+  expect((await loadIdentity(restored))?.restoreId).toBeString();
   expect(readRestored(restored)?.documents).toMatchObject([
     { namespace: "shop", name: "muster-unfinished-restore" },
   ]);
@@ -85,13 +125,13 @@ test("a partial backup is restored only on request, and marks each namespace wit
 test("the backup contains a deployment's sleep policy", async () => {
   await node.muster("run web --scale-min 0 --scale-sleep freeze");
   await backup(file);
-  expect(readBackup(readFileSync(file), file, undefined).deployments[0]?.spec.sleep?.mode).toBe("freeze");
+  expect(read().deployments[0]?.spec.sleep?.mode).toBe("freeze");
 });
 
 test("a restore keeps a private port private, and the port and the reach of a 0.5.0 backup open", async () => {
   await node.muster("run web -p 8080:80");
   await backup(file);
-  const saved = defined(readBackup(readFileSync(file), file, undefined).deployments[0], "a deployment");
+  const saved = defined(read().deployments[0], "a deployment");
   const { exposure: _exposure, ...spec } = saved.spec;
   const restored = async (one: DeploymentSpec) => {
     await node.close();
@@ -110,9 +150,9 @@ test("a backup by a client of 0.5.0, which sends no protocol header, restores a 
   await backup(file);
   const url = "http://muster/v1/deployments/default/web";
   const { spec } = (await (await fetch(url, { unix: node.socketPath })).json()) as { spec: DeploymentSpec };
-  const content = readBackup(readFileSync(file), file, undefined);
-  const written = writeBackup({ ...content, deployments: [{ epoch: 1, spec }] }, undefined, 0);
-  expect(readBackup(written, file, undefined).deployments[0]?.spec).toEqual(content.deployments[0]?.spec);
+  const content = read();
+  const written = writeBackup({ ...content, deployments: [{ epoch: 1, spec }] }, passphrase, 0);
+  expect(readBackup(written, file, passphrase).deployments[0]?.spec).toEqual(content.deployments[0]?.spec);
   const put = await fetch(url, { unix: node.socketPath, method: "PUT", body: JSON.stringify(spec) });
   expect(await put.json()).toMatchObject({ changed: false });
 });
@@ -120,7 +160,7 @@ test("a backup by a client of 0.5.0, which sends no protocol header, restores a 
 test("the backup omits a claim's pending deletion, which could delete newer data", async () => {
   await (await ClaimDeletion.open(new MusterClient(node.socketPath), "shop")).mark(claim());
   await backup(file);
-  const { documents } = readBackup(readFileSync(file), file, undefined);
+  const { documents } = read();
   expect(documents).toMatchObject([{ content: expect.not.stringContaining("deletedAt") }]);
 });
 
@@ -128,7 +168,7 @@ test("a restored shared replicated volume is unchanged, and waits for its copies
   const manifests = `{volume: uploads, copies: 2, place: {on: [zone!=x]}}\n---\n{name: web, image: web, mounts: [{volume: uploads, target: /data, shared: true}]}`;
   expect(await node.muster("apply -f - --wait", manifests)).toMatchObject({ code: 0 });
   expect((await backup(file)).out).toContain(": 1 deployment and");
-  const { deployments } = readBackup(readFileSync(file), file, undefined);
+  const { deployments } = read();
   expect(deployments.find(({ spec }) => spec.holder)?.copies).toHaveLength(1);
   await node.close();
   node = await createMemoryNode();
@@ -148,7 +188,7 @@ test("stores can be restored from the backup, and secret values are encrypted in
   await node.muster("store set shop/web colour blue");
   await node.muster("store set shop/web pass --secret --file -", "hunter2");
   expect((await backup(file)).out).toContain("with 1 store");
-  const { stores = [] } = readBackup(readFileSync(file), file, undefined);
+  const { stores = [] } = read();
   const contents = stores.flatMap(({ values }) => values.map(({ content }) => atob(content)));
   expect(contents).toEqual(["blue", expect.not.stringContaining("hunter2")]);
   await node.muster("store delete shop/web --yes");
@@ -172,7 +212,7 @@ test("binary secrets and a quota's wildcards survive a backup and restore", asyn
   await node.muster("namespace quota default --wildcards *.example.org");
   await node.muster(`run web --wait --file-from store:/a --secret ${path}:/b`);
   await backup(file);
-  const { deployments, stores = [], quotas } = readBackup(readFileSync(file), file, undefined);
+  const { deployments, stores = [], quotas } = read();
   expect(quotas).toEqual([{ name: "default", quota: { wildcards: ["*.example.org"] } }]);
   await node.close();
   node = await createMemoryNode();
@@ -199,7 +239,7 @@ test("an own secret of 1 MiB survives a backup and restore", async () => {
   });
   expect(response.ok, await response.text()).toBe(true);
   await backup(file);
-  const { deployments } = readBackup(readFileSync(file), file, undefined);
+  const { deployments } = read();
   await node.close();
   node = await createMemoryNode();
   for (const one of deployments) await node.agent.deployments.restore(one);
@@ -211,11 +251,11 @@ test("an own secret of 1 MiB survives a backup and restore", async () => {
 
 test("the backup lists current and revoked users, and omits the field if there never were any", async () => {
   await backup(file);
-  expect(readFileSync(file, "utf8")).not.toContain('"people"');
+  expect(read()).not.toHaveProperty("people");
   for (const text of ["add ann --role editor -n shop", "add bob --role viewer -A", "rm bob"])
     await node.muster(`access ${text}`);
   expect((await backup(`${file} --force`)).out).toContain("with the access of 1 user");
-  expect(readBackup(readFileSync(file), file, undefined).people).toEqual({
+  expect(read().people).toEqual({
     access: node.agent.access.current(),
     takenBack: ["bob"],
   });
@@ -223,11 +263,11 @@ test("the backup lists current and revoked users, and omits the field if there n
 
 test("the backup contains the quotas, and omits the field if there are none", async () => {
   await backup(file);
-  expect(readFileSync(file, "utf8")).not.toContain('"quotas"');
+  expect(read()).not.toHaveProperty("quotas");
   await node.muster("namespace quota shop --cpu 4 --storage 1G");
   await node.muster("namespace quota pr-* --replicas 2");
   await backup(`${file} --force`);
-  expect(readBackup(readFileSync(file), file, undefined).quotas).toEqual([
+  expect(read().quotas).toEqual([
     { name: "pr-*", quota: { replicas: 2 } },
     { name: "shop", quota: { cpuMillis: 4_000, storageBytes: 1e9 } },
   ]);
@@ -238,8 +278,8 @@ test("an existing file is replaced only with --force", async () => {
   expect(await backup(file)).toMatchObject({ code: 1, errors: expect.stringContaining("already exists") });
   expect(readFileSync(file, "utf8")).toBe("precious");
   expect((await backup(`${file} --force`)).code).toBe(0);
-  expect(readBackup(readFileSync(file), file, undefined).deployments).toEqual([]);
-  expect(readdirSync(directory).toSorted()).toEqual(["data", "fleet.backup"]);
+  expect(read().deployments).toEqual([]);
+  expect(readdirSync(directory).toSorted()).toEqual(["data", "fleet.backup", "passphrase"]);
   expect(await backup(`${data} --force`)).toMatchObject({
     code: 2,
     errors: expect.stringContaining("is not a regular file"),
@@ -262,11 +302,10 @@ test("mount options are encrypted in the backup, and the restored deployment mou
   });
   await node.muster("apply -f -", manifest);
   await backup(file);
-  expect(readFileSync(file, "utf8")).not.toContain("hunter2");
+  expect(JSON.stringify(read())).not.toContain("hunter2");
   await node.close();
   node = await createMemoryNode();
-  for (const saved of readBackup(readFileSync(file), file, undefined).deployments)
-    await node.agent.deployments.restore(saved);
+  for (const saved of read().deployments) await node.agent.deployments.restore(saved);
   const { mounted } = node.world.node(1).remoteVolumes;
   expect(await waitFor("the share is mounted", async () => [...mounted.values()][0])).toEqual(remote);
   expect((await node.muster("apply -f -", manifest)).out).toContain("unchanged");
@@ -280,15 +319,14 @@ test("only data with off-site backups waits after a restore, even if it is newer
   for (const flags of ["--name old --wait", "--name db --replicas 0", "--name cache", "--name other -n shop"])
     expect(await node.muster(`run web -v data:/data ${flags}`)).toMatchObject({ code: 0 });
   await backup(file);
-  const waiting = readBackup(readFileSync(file), file, undefined).deployments.filter((one) => one.dataNodes);
+  const waiting = read().deployments.filter((one) => one.dataNodes);
   expect(waiting.map(({ spec, dataNodes }) => [spec.name, dataNodes])).toEqual([
     ["db", [{ replica: 0, node: unknownDataNode }]],
     ["old", [{ replica: 0, node: node.world.node(1).id }]],
   ]);
   await node.close();
   node = await createMemoryNode();
-  for (const one of readBackup(readFileSync(file), file, undefined).deployments)
-    await node.agent.deployments.restore(one);
+  for (const one of read().deployments) await node.agent.deployments.restore(one);
   await node.muster("scale db 1");
   const advice = /volume restore default\/db --backup latest --forget-lost.*volume forget/s;
   for (const command of ["ps", "inspect db"])

@@ -54,7 +54,7 @@ export interface BackupResult {
   readonly documents?: number;
   /** The number of users with access. Omitted if no user was ever granted access. */
   readonly people?: number;
-  readonly encrypted: boolean;
+  readonly encrypted: true;
   /**
    * Names of the deployments and stores whose leader did not respond, and which were saved from another
    * cohort member's possibly outdated state.
@@ -69,7 +69,7 @@ export function registerBackup(program: Program, context: CliContext): void {
     .argument("<file>", "file to write, or - for standard output")
     .option(
       "--passphrase-file <path>",
-      "encrypt the backup with the passphrase on the first line of this file",
+      "encrypt the backup with the passphrase on the first line of this file (required)",
     )
     .option("--force", "overwrite the file if it exists")
     .option(
@@ -85,14 +85,16 @@ export function registerBackup(program: Program, context: CliContext): void {
       const isStream = file === "-";
       if (isStream && context.console.terminal !== undefined)
         throw usageFailure(
-          "refusing to write private keys to a terminal",
+          "refusing to write a backup to a terminal",
           "specify a file, or pipe the output to another command",
         );
       if (!isStream) checkOutputPath(file, options.force === true);
-      const passphrase =
-        options.passphraseFile === undefined
-          ? undefined
-          : await readPassphrase(options.passphraseFile, context.console.interrupted);
+      if (options.passphraseFile === undefined)
+        throw usageFailure(
+          "a backup needs a passphrase, because it contains the fleet's keys and secrets",
+          "add --passphrase-file FILE, and keep a copy of that file outside the fleet",
+        );
+      const passphrase = await readPassphrase(options.passphraseFile, context.console.interrupted);
       const client = connect(flags, context);
       const { members, hidden } = await listMachines(client, options.partial === true);
       const content = await collectContent(client, options.partial === true, hidden);
@@ -116,7 +118,7 @@ export function registerBackup(program: Program, context: CliContext): void {
         ...(content.stores && { stores: content.stores.length }),
         ...(content.documents && { documents: content.documents.length }),
         ...(users && { people: users.access.length }),
-        encrypted: passphrase !== undefined,
+        encrypted: true,
         stale: content.stale,
         missing: content.missing,
       };
@@ -131,7 +133,6 @@ function formatResult({
   stores = 0,
   documents = 0,
   people: users = 0,
-  encrypted,
   stale,
   missing,
 }: BackupResult): string {
@@ -143,9 +144,6 @@ function formatResult({
     ...(users === 0 ? [] : [`with the access of ${users === 1 ? "1 user" : `${users} users`}`]),
     ...stale.map((name) => `possibly out of date (a member's last known copy): ${name}`),
     ...missing.map((name) => `not included: ${name}`),
-    ...(encrypted
-      ? []
-      : ["this file gives full control of the fleet: keep it secret, or use --passphrase-file"]),
   ];
   return `${lines.join("\n")}\n`;
 }
@@ -176,10 +174,12 @@ async function keysOf(client: MusterClient, dataDirectory: string): Promise<Flee
 async function remoteKeysOf(remote: Remote): Promise<FleetKeys> {
   // Connect first, so that the keys come from the same agent as the rest of the backup.
   const { host } = await remote.client.connection();
+  const passphrase = crypto.randomUUID();
   return remote.run({
-    words: ["backup", "-", "--partial"],
-    bySudo: "backup - > FILE",
-    read: (out) => readBackup(out, `the backup that ${host} sent`, undefined).fleet,
+    words: ["backup", "-", "--partial", "--passphrase-file", "/dev/stdin"],
+    input: passphrase,
+    bySudo: "backup - --passphrase-file PATH > FILE",
+    read: (out) => readBackup(out, `the backup that ${host} sent`, passphrase).fleet,
   });
 }
 

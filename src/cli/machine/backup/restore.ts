@@ -7,8 +7,8 @@ import { readPassphrase } from "./passphrase.ts";
 import { selfCommand } from "../self-command.ts";
 
 /**
- * Validates a backup and returns its fleet, without changing anything. Rejects with ProblemError if the
- * backup cannot be restored on this machine.
+ * Validates a backup and returns its fleet and a note for the user, without changing anything. Rejects with
+ * ProblemError if the backup cannot be restored on this machine.
  */
 export async function restorable(
   {
@@ -18,7 +18,7 @@ export async function restorable(
   }: { readonly file: string; readonly passphraseFile: string | undefined; readonly isPartial: boolean },
   dataDirectory: string,
   interrupted: AbortSignal,
-): Promise<RestoredFleet> {
+): Promise<{ readonly fleet: RestoredFleet; readonly note: string }> {
   if (hasIdentity(dataDirectory))
     throw new ProblemError({
       code: "conflict",
@@ -28,6 +28,5 @@ export async function restorable(
   const secret =
     passphraseFile === undefined ? {} : { passphrase: await readPassphrase(passphraseFile, interrupted) };
   const fleet = new RestoredFleet(selfCommand(), { file: resolve(file), isPartial, ...secret });
-  await fleet.check();
-  return fleet;
+  return { fleet, note: await fleet.check() };
 }

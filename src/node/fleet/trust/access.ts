@@ -122,16 +122,16 @@ export class Access implements AccessApi {
   /**
    * Restores grants from a backup, only for user names that this node does not know. If a machine of the old
    * fleet later appears with a different grant for a user, the lesser permission wins. Resolves once the
-   * grants are on this node's disk.
+   * grants are on this node's disk. Each token is restored as expired, because it may have been revoked since.
    */
   async restore({ access, takenBack }: AccessView): Promise<void> {
     const above = this.#newestCount();
+    const nowMs = Math.floor(this.#ports.clock.wallMs());
     const saved = [
       ...access.map(({ name, token, ...given }) => {
         if (token === undefined) return this.#entryWith(name, given, above);
-        const { isExpired: isMarked, ...kept } = token;
-        const entry = this.#entryWith(name, { ...given, token: kept }, above);
-        return isMarked ? withMark(entry, "expired", token, above) : entry;
+        const ended = { sha256: token.sha256, expiresMs: Math.min(token.expiresMs ?? nowMs, nowMs) };
+        return withMark(this.#entryWith(name, { ...given, token: ended }, above), "expired", ended, above);
       }),
       ...takenBack.map((name) => this.#entryWith(name, "taken-back", above)),
     ];
