@@ -159,5 +159,8 @@ else
   printf 'installed Muster %s as %s\n' "$version" "$target"
 fi
 report_path
+if [ "$system" = Linux ] && [ "$(id -u)" != 0 ]; then
+  echo 'this copy is a client; to run an agent on this machine, install Muster for root, with "| sudo sh"'
+fi
 
 }

@@ -36,6 +36,30 @@ describe.skipIf(isSkipped)("first steps", () => {
   });
   afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
+  test("install copies a binary that another user can replace, and refuses if the copy would be no safer", async () => {
+    const install = (mode: string, then: string) =>
+      run(
+        [
+          ...["unshare", "--mount", "sh", "-c"],
+          `mount -t tmpfs -o mode=755 none /usr/local && mkdir -m ${mode} /usr/local/bin || exit
+          "$0" install --no-start --unit /usr/local/units/muster.service >/dev/null; ${then}`,
+          openBinary,
+        ],
+        env,
+      );
+    const copied = await install(
+      "755",
+      `cmp "$0" /usr/local/bin/muster; stat -c '%U %a' /usr/local/bin/muster; grep -rhoE '/[^ =]*/muster( up| internal|$)' /usr/local/units | sort`,
+    );
+    expect(copied.errors).toBe("note: the service runs a copy that root owns, /usr/local/bin/muster\n");
+    expect(copied.out).toBe(
+      "root 755\n/usr/local/bin/muster\n/usr/local/bin/muster internal\n/usr/local/bin/muster up\n/var/lib/muster\n",
+    );
+    const refused = await install("775", "find /usr/local");
+    expect(refused.errors).toContain("a user other than root can change /usr/local/bin,");
+    expect(refused.out).toBe("/usr/local\n/usr/local/bin\n");
+  });
+
   test("without root, starting an agent and opening its socket fail with a clear message", async () => {
     const socket = join(directory, "muster.sock");
     writeFileSync(socket, "", { mode: 0o600 });

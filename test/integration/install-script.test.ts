@@ -30,6 +30,8 @@ const project = join(import.meta.dir, "../..");
 const targets = ["x64", "arm64", "darwin-arm64"];
 const binaryFor = (target: string): string => `#!/bin/sh\necho "${version} (${target})"\n`;
 const earlier = "#!/bin/sh\necho earlier\n";
+const agentHint =
+  'this copy is a client; to run an agent on this machine, install Muster for root, with "| sudo sh"\n';
 const basePrograms = "sh awk cat chmod df grep head mkdir mktemp mv rm sed tr wc".split(" ");
 
 const linters = ["actionlint", "shellcheck"];
@@ -174,7 +176,7 @@ describe.skipIf(!canRun("the install script", needed))("the install script", () 
     await expectRefusal("the SHA-256 of");
     await publish(binaryFor);
     const { code, out, errors } = await install();
-    expect(out).toEndWith(`installed Muster ${version} as ${bin}/muster\n`);
+    expect(out).toEndWith(`installed Muster ${version} as ${bin}/muster\n${agentHint}`);
     expect(errors).toContain(`export PATH="${bin}:$PATH"`);
     expect([code, readdirSync(bin)]).toEqual([0, ["muster"]]);
     expect(installed()).toContain(version);
@@ -265,7 +267,7 @@ describe.skipIf(!canRun("the install script", needed))("the install script", () 
       await install({ ...env, MUSTER_INSTALL_DIR: "my tools", PATH: `${at("home/my tools")}:${at("bin")}` }),
     ).toEqual({
       code: 0,
-      out: `Muster ${version} is already installed as ${at("home/my tools/muster")}\n`,
+      out: `Muster ${version} is already installed as ${at("home/my tools/muster")}\n${agentHint}`,
       errors: "",
     });
   });

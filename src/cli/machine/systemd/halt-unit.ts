@@ -11,6 +11,7 @@ import { shortId } from "../../../model/ids.ts";
 import type { RunningNode } from "../../../node/compose.ts";
 import type { UpConfig } from "../agent/up-config.ts";
 import { selfCommand } from "../self-command.ts";
+import { requireRootOwned } from "./root-owned.ts";
 import { dockerDropIn, quoted } from "./service-unit.ts";
 
 interface AgentSettings {
@@ -39,7 +40,7 @@ const timeoutMs = 30_000;
 /** The variables that an agent needs to reach its peers and its CNI plugins. */
 const neededVariable = /^(CNI_PATH|SSL_CERT_\w+|\w+_proxy)$/i;
 
-/** Registers the halt unit. Does nothing without systemd. Rejects with systemd's error message. */
+/** Registers the halt unit. Does nothing without systemd. Rejects if systemd fails, or if another user can change Muster. */
 export async function registerHaltUnit({ scopes, api }: RunningNode, settings: AgentSettings): Promise<void> {
   // During a shutdown, the previous agent's unit halts this agent.
   if (scopes === undefined || (await isShuttingDown())) return;
@@ -47,6 +48,7 @@ export async function registerHaltUnit({ scopes, api }: RunningNode, settings: A
   const [unit, recordPath] = [`muster-halt-${node}.service`, `/run/muster-${node}.halt`];
   // The previous agent's unit may name another binary or service.
   await run("systemctl", "stop", unit).catch(() => undefined);
+  await requireRootOwned(selfCommand());
   const { invite: _secret, ...config } = settings.config;
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => neededVariable.test(name)));
   const record: HaltRecord = { ...settings, config, env, workingDirectory: process.cwd() };

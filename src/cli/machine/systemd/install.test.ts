@@ -1,14 +1,28 @@
-import { afterAll, expect, test } from "bun:test";
-import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { afterAll, expect, spyOn, test } from "bun:test";
+import {
+  chmodSync,
+  existsSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { hasPrograms } from "../../../../test/integration/machine-needs.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { runCli } from "../../run-cli.ts";
+import * as self from "../self-command.ts";
 import { systemdUnit, unitMark, upArgumentsOf } from "./service-unit.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-install-"));
 afterAll(() => rmSync(directory, { recursive: true }));
+
+// `install` refuses a clone that root does not own, so a system program takes the place of Muster.
+const selfCommand = spyOn(self, "selfCommand").mockReturnValue([realpathSync("/bin/true")]);
+afterAll(() => selfCommand.mockRestore());
 
 const muster = (...args: readonly string[]) => musterWith({}, args);
 
@@ -44,6 +58,15 @@ test("the service uses the given socket, and rejects flags that would not keep a
   expect(out).toMatch(/^ExecStart=.* up --data-dir \/var\/lib\/muster --socket \/run\/my.sock$/m);
   for (const flag of ["--detach", "--show-config"])
     expect((await muster("install", "--dry-run", "--", flag)).code).toBe(2);
+});
+
+test("sources that another user can change are refused, and nothing is written", async () => {
+  const unit = join(directory, "sources.service");
+  selfCommand.mockReturnValueOnce([realpathSync("/bin/true"), join(directory, "main.ts")]);
+  chmodSync(directory, 0o770);
+  const { code, errors } = await muster("install", "--no-start", "--unit", unit);
+  expect(errors).toContain(`a user other than root can change ${directory},`);
+  expect([code, existsSync(unit)]).toEqual([1, false]);
 });
 
 test("install is idempotent, and uninstall removes the unit", async () => {

@@ -1,6 +1,6 @@
 /** `install` and `uninstall`: manage the agent's systemd service. */
 import { chmod, mkdir, readFile, rename, rm, unlink, writeFile } from "node:fs/promises";
-import { existsSync } from "node:fs";
+import { existsSync, realpathSync } from "node:fs";
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import { runProgram } from "../../../linux/run-program.ts";
 import { errorMessage } from "../../../model/error-message.ts";
@@ -9,7 +9,7 @@ import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import { createRoot, dataDirectoryOf, show, socketOf, type AgentFlags, type Program } from "../../root.ts";
-import { selfCommand } from "../self-command.ts";
+import { childCommand, selfCommand } from "../self-command.ts";
 import { hasIdentity } from "../../../node/data-directory.ts";
 import {
   combineFlags,
@@ -20,6 +20,7 @@ import {
   type FlagUse,
 } from "./kept-flags.ts";
 import { proxyFileOf, proxyFileText } from "./proxy-file.ts";
+import { replaceablePart, requireRootOwned } from "./root-owned.ts";
 import {
   dockerDropIn,
   quoted,
@@ -32,6 +33,7 @@ import { registerUp, settingsOf } from "../agent/up.ts";
 import { shownSettings, type ShownSetting } from "../agent/up-settings.ts";
 
 const systemctlTimeoutMs = 60_000;
+const binDirectory = "/usr/local/bin";
 /** Options of `muster up` that name files. */
 const pathFlags: ReadonlySet<string> = new Set(["config", "inviteFile", "cniNetwork"]);
 
@@ -67,14 +69,16 @@ export function registerInstall(program: Program, context: CliContext): void {
       const proxy = await proxyVariables(await checkFlags(args, context), context);
       const proxyPath = proxyFileOf(options.unit);
       const proxyFile = proxy !== "" || existsSync(proxyPath) ? proxyPath : undefined;
-      const unit = `${unitMark}\n${systemdUnit({ command: selfCommand(), dataDirectory, flags: args, proxyFile })}`;
+      const { start, copy } = await serviceCommand();
+      const unit = `${unitMark}\n${systemdUnit({ command: start, dataDirectory, flags: args, proxyFile })}`;
       if (parsedFlags.json !== true)
-        for (const note of notes) await context.console.writeError(`note: ${note}\n`);
+        for (const note of [...notes, ...(copy ? [`the service runs a copy that root owns, ${copy}`] : [])])
+          await context.console.writeError(`note: ${note}\n`);
       if (options.dryRun === true) {
         await context.console.write(parsedFlags.json === true ? `${JSON.stringify({ unit })}\n` : unit);
         return;
       }
-      const result = await install(unit, proxy, options.unit, options.start);
+      const result = await install({ unit, proxy, start, copy }, options.unit, options.start);
       const inEffect = ["--data-dir", dataDirectory, ...args];
       await show(context, parsedFlags, { ...result, flags: inEffect }, ({ started, note, changed }) =>
         [
@@ -104,6 +108,20 @@ export function registerUninstall(program: Program, context: CliContext): void {
           : `${note ?? ""}\n`,
       );
     });
+}
+
+interface ServiceCommand {
+  readonly start: readonly string[];
+  /** The path for a copy of this binary, if a user other than root can replace the original. */
+  readonly copy: string | undefined;
+}
+
+async function serviceCommand(): Promise<ServiceCommand> {
+  const own = selfCommand();
+  const isCopied = own.length === 1 && own.some(replaceablePart) && existsSync(binDirectory);
+  const copy = isCopied ? join(realpathSync(binDirectory), "muster") : undefined;
+  await requireRootOwned(copy ? [dirname(copy)] : own);
+  return { start: copy ? [copy] : own, copy };
 }
 
 interface FlagRequest extends AgentFlags {
@@ -242,17 +260,17 @@ async function proxyVariables(
 }
 
 async function install(
-  unit: string,
-  proxy: string,
+  { unit, proxy, start, copy }: ServiceCommand & { readonly unit: string; readonly proxy: string },
   path: string,
   isToStart: boolean,
 ): Promise<ServiceResult> {
   const before = await unitAt(path);
   const changed = before !== unit;
   try {
+    if (copy) await replaceFile(copy, await readFile(childCommand()[0] ?? ""), 0o755);
     if (proxy !== "") await replaceFile(proxyFileOf(path), proxy, 0o600);
     if (changed) await replaceFile(path, unit, 0o644);
-    await replaceFile(dockerDropInOf(path), dockerDropIn(nameOf(path), selfCommand()), 0o644);
+    await replaceFile(dockerDropInOf(path), dockerDropIn(nameOf(path), start), 0o644);
   } catch (error) {
     throw new ProblemError(
       {
@@ -307,10 +325,10 @@ async function unitAt(path: string): Promise<string | undefined> {
 }
 
 /** Replaces the file atomically. */
-async function replaceFile(path: string, text: string, mode: number): Promise<void> {
+async function replaceFile(path: string, content: string | Uint8Array, mode: number): Promise<void> {
   await mkdir(dirname(path), { recursive: true });
   const temporaryPath = `${path}.${process.pid}.new`;
-  await writeFile(temporaryPath, text, { mode });
+  await writeFile(temporaryPath, content, { mode, flush: true });
   await chmod(temporaryPath, mode);
   await rename(temporaryPath, path);
 }

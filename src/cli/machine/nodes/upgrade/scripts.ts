@@ -156,6 +156,12 @@ export const steps = {
     true`,
 
   prepareUpload: String.raw`
+    path=$program
+    while [ "$starter" = service ] && [ "$path" != / ]; do
+      [ -z "$(find "$path" -maxdepth 0 ! -uid 0 -o -perm /022)" ] ||
+        fail "a user other than root can change $path, from where the service runs. Copy $program to /usr/local/bin, run muster install from there, and restart the service"
+      path=$(dirname "$path")
+    done
     [ -e "$file" ] && { echo present=yes; return; }
     rm -f "$state"/new-* "$state"/.muster-*.part
     for directory in "$(dirname "$state")" "$(dirname "$program")"; do
