@@ -56,6 +56,7 @@ export class Agent implements NodeApi {
   readonly programs: NodeApi["programs"];
   readonly problems: NodeApi["problems"];
   readonly gauges: NodeApi["gauges"];
+  readonly keyedHash: NodeApi["keyedHash"];
   readonly endpointsDriver: Modules["endpointsDriver"];
   readonly watch: Modules["watchService"];
   /** Whether the node has left with `forget`. The owner of the data directory then removes the keys. */
@@ -96,6 +97,7 @@ export class Agent implements NodeApi {
     this.programs = modules.promiseTable.sockets;
     this.problems = modules.promiseTable.problems;
     this.gauges = modules.meters.programs;
+    this.keyedHash = ports.seal.keyedHash;
     this.endpointsDriver = modules.endpointsDriver;
     this.watch = modules.watchService;
   }

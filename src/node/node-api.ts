@@ -36,6 +36,7 @@ export interface NodeApi {
   readonly programs: ProgramsApi;
   readonly problems: Pick<ProblemLeases, "report">;
   readonly gauges: Pick<ProgramGauges, "report">;
+  readonly keyedHash: (text: string) => string;
   /** The images of the local node. */
   readonly images: ImagesApi;
   /** The volumes of the local node. */

@@ -84,12 +84,13 @@ export function isApplyRecord(key: { readonly name: string }): boolean {
   return isReleaseHistory(key) || key.name === outdatedRunsName;
 }
 
-/** Returns a history's content for viewers: without the earlier states and the digest of the specs. */
-export function withoutEarlierStates(content: string): string {
+/** Returns a history's content for viewers: without the earlier states, and without unkeyed hashes of specs. */
+export function withoutEarlierStates(content: string, keyed: (templateHash: unknown) => unknown): string {
   try {
-    return JSON.stringify(JSON.parse(content), (field, value: unknown) =>
-      field === "before" || field === "source" ? undefined : value,
-    );
+    return JSON.stringify(JSON.parse(content), (field, value: unknown) => {
+      if (field === "before" || field === "source") return undefined;
+      return field === "templateHash" ? keyed(value) : value;
+    });
   } catch {
     return "";
   }

@@ -68,7 +68,7 @@ function withoutHashes(events: readonly ExportedEvent[]): readonly Finding[] {
   return [
     {
       kind: "unverified",
-      message: `the event at line ${first.line} ${rest} no hash`,
+      message: `the event at line ${first.line} ${rest} no hash; a viewer's export has none`,
     },
   ];
 }

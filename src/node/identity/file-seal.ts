@@ -71,8 +71,12 @@ export class FileSeal {
       if (stored !== undefined) return stored;
       this.#onNew?.(ciphertexts);
     }
-    return sealWith(defined(keys.at(this.isRotated ? 0 : -1), "a key"));
+    return sealWith(this.#currentKey());
   }
+
+  /** Returns an HMAC of `text` in 64 hex digits. Every node of the fleet computes the same, and no user can. */
+  readonly keyedHash = (text: string): string =>
+    createHmac("sha256", derive(this.#currentKey().hex, "keyed hash")).update(text).digest("hex");
 
   /** Returns whether this fleet has encrypted `sealed` for this place. */
   isSealedFor(sealed: string, place: string): boolean {
@@ -108,6 +112,10 @@ export class FileSeal {
       .values()
       .map((key) => decrypt(key, bytes))
       .find((plain) => plain !== undefined);
+  }
+
+  #currentKey(): Key {
+    return defined(this.#keys().at(this.isRotated ? 0 : -1), "a key");
   }
 
   /** Returns all keys, from the newest to the fleet's first. */

@@ -31,6 +31,7 @@ export function statusUpdateOf(
     isLeader,
     ...facts
   }: { readonly node: NodeId; readonly isLeader: boolean } & Pick<LeaderFacts, "isOnFirstTrial" | "wait">,
+  keyedHash: (text: string) => string,
 ): StatusUpdate {
   const { group, index, historyCount } = state;
   const source = isLeader ? "steward" : "member";
@@ -50,7 +51,8 @@ export function statusUpdateOf(
   const { epoch, firstEpoch } = originOf(state, state.relations?.first);
   const stored = storedDocumentOf(spec);
   const document = stored && documentViewOf(stored);
-  const digest = digestOf(document ?? is);
+  // Viewers get this digest in a line's version, and could test guesses at the spec against an unkeyed one.
+  const digest = keyedHash(canonicalJson(document ?? is)).slice(0, 12);
   return {
     group,
     epoch,

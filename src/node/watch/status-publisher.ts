@@ -34,6 +34,7 @@ export interface StatusPublisherPorts {
   readonly peers: Peers;
   readonly cohortMembers: Pick<CohortMembers, "all" | "allCreated" | "get">;
   readonly view: FleetView;
+  readonly seal: { readonly keyedHash: (text: string) => string };
 }
 
 export interface Frame {
@@ -170,7 +171,7 @@ export class StatusPublisher {
   }
 
   #statusUpdateOn(id: GroupId, wasLeaderless: boolean): StatusUpdate | undefined {
-    const { cohortMembers, view, peers } = this.#ports;
+    const { cohortMembers, view, peers, seal } = this.#ports;
     const member = cohortMembers.get(id);
     const state = member?.state;
     if (member === undefined || state === undefined || member.standing.kind === "set-aside") return undefined;
@@ -185,7 +186,7 @@ export class StatusPublisher {
     const statusUpdate =
       cache?.isSteward === isLeader
         ? cache
-        : statusUpdateOf(state, view, { node: peers.self, isLeader, isOnFirstTrial, wait });
+        : statusUpdateOf(state, view, { node: peers.self, isLeader, isOnFirstTrial, wait }, seal.keyedHash);
     if (isCacheable) this.#cache.set(state, statusUpdate);
     return statusUpdate;
   }

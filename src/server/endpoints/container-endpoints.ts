@@ -14,6 +14,8 @@ import { archive, archiveResponse, endpoint, json, lines, query, session } from 
 import { ExecSocket } from "../http/exec-socket.ts";
 import { valueOf } from "../../model/problems/problem.ts";
 
+const logLines = lines("logLine", { isVerbatim: (line) => (line.isNote ?? line.templateHash) === undefined });
+
 export const containerEndpoints = [
   endpoint({
     method: "GET",
@@ -21,7 +23,7 @@ export const containerEndpoints = [
     needs: "look",
     summary: "Get the logs of a namespace's current and removed replicas, in time order",
     takes: query(namespaceLogsQuery),
-    response: lines("logLine", { isVerbatim: (line) => line.isNote !== true }),
+    response: logLines,
     handle: ({ api, namespace, given: { since = 0, ...range }, signal }) =>
       api.containers.namespaceLogs(namespace, { ...range, sinceMs: since, signal }),
   }),
@@ -31,7 +33,7 @@ export const containerEndpoints = [
     needs: "look",
     summary: "Get the logs of a deployment's replicas",
     takes: query(logsQuery),
-    response: lines("logLine", { isVerbatim: (line) => line.isNote !== true }),
+    response: logLines,
     async handle({ api, key, given: { since, ...which }, signal }) {
       const from = since === undefined ? {} : { sinceMs: since };
       return valueOf(await api.containers.logs(key, { ...which, ...from, signal }));

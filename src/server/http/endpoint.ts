@@ -127,8 +127,10 @@ export function json<Name extends ResponseName>(
 ): Responder<ResponseOf<Name>> {
   return {
     doc: { kind: "json", status, schema },
-    respond: (result, { redact }) =>
-      Response.json(redact(result), { status, headers: headers?.(result) ?? {} }),
+    respond(result, { redact }) {
+      const shown = redact(result);
+      return Response.json(shown, { status, headers: headers?.(shown) ?? {} });
+    },
   };
 }
 
@@ -315,7 +317,8 @@ export function endpoint<
         onStale: () => markStale(request),
         isGivenUp: () => isClientGone(request),
       };
-      const redact = <T>(value: T): T => redacted(caller, value, request.params["namespace"]);
+      const redact = <T>(value: T): T =>
+        redacted(caller, value, request.params["namespace"], parts.api.keyedHash);
       // An endpoint that needs the `reveal` permission returns stored content exactly, so its response is not
       // redacted.
       const redactResponse = description.needs === "reveal" ? <T>(value: T): T => value : redact;

@@ -91,6 +91,10 @@ export function deploymentsFor(node: NodeApi, caller: Caller): DeploymentsApi {
     inspect: (key) => withCallerErrors(caller, api.inspect(key)),
     cohort: (key) => api.cohort(key),
     events: (key, query) => withCallerErrors(caller, api.events(key, query)),
-    verifyEvents: (key, against) => withCallerErrors(caller, api.verifyEvents(key, against)),
+    async verifyEvents(key, against) {
+      // The verdict would confirm a hash that was computed from a guess at a redacted cause.
+      if (against !== undefined) requirePermission(caller, "reveal", key.namespace);
+      return withCallerErrors(caller, api.verifyEvents(key, against));
+    },
   };
 }

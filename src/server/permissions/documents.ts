@@ -11,8 +11,10 @@ import type { NodeApi } from "../../node/node-api.ts";
 import { operatorsOnly } from "./caller-errors.ts";
 import { requirePermission } from "./forbidden-errors.ts";
 import { listForCaller } from "./namespace-filters.ts";
+import { redacted } from "./redact.ts";
 
-export function documentsFor({ documents: api, deployments }: NodeApi, caller: Caller): NodeApi["documents"] {
+export function documentsFor(node: NodeApi, caller: Caller): NodeApi["documents"] {
+  const { documents: api, deployments, keyedHash } = node;
   const checked = async <T>(
     key: DocumentKey,
     alias: string | undefined,
@@ -36,7 +38,9 @@ export function documentsFor({ documents: api, deployments }: NodeApi, caller: C
       if (!found.ok || isAllowed(caller, "reveal", key.namespace)) return found;
       // `authorize` admits a viewer only for a release history.
       if (found.value.secret === true) requirePermission(caller, "reveal", key.namespace);
-      return ok({ ...found.value, content: withoutEarlierStates(found.value.content) });
+      const shown = <T>(value: T): T => redacted(caller, value, key.namespace, keyedHash);
+      const keyed = (templateHash: unknown): unknown => shown({ templateHash }).templateHash;
+      return ok({ ...shown(found.value), content: withoutEarlierStates(found.value.content, keyed) });
     },
     put: (spec, options) => checked(spec, spec.alias, () => api.put({ ...spec, byEditor: true }, options)),
     delete: (key, options) => checked(key, undefined, () => api.delete(key, options)),

@@ -5,7 +5,13 @@
  */
 import { redactCauses } from "../../model/causes/redact.ts";
 import { objectNameOf } from "../../model/cohort/conflict.ts";
-import { hasNamespace, hasRoleIn, hasRole, type Caller } from "../../model/permissions/caller.ts";
+import {
+  hasNamespace,
+  hasRoleIn,
+  hasRole,
+  systemNamespace,
+  type Caller,
+} from "../../model/permissions/caller.ts";
 import { withheld, withheldHashes, withheldSpec } from "../../model/permissions/redaction.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { isMap } from "../../model/is-map.ts";
@@ -15,25 +21,35 @@ import { redactQuotaUsers } from "../../format/quota.ts";
 const privateFields = ["command", "entrypoint", "args", "env", "headers", "content", "differingFiles"];
 /** Fields that are maps with user-defined keys. Only the password hashes in these maps are redacted. */
 const userMaps = ["labels", "programs"];
+/** Fields with hashes of private fields. A viewer, who could test guesses against them, gets keyed hashes. */
+const hashFields = ["templateHash", "heldHash", "servedHash", "specTag", "etag"];
+/** A history's hashes. Each covers all earlier causes, and would verify nothing if it were keyed. */
+const chainFields = ["hash", "previousHash", "head"];
+/** The hash in a field of `hashFields`, without the numbers that a conversion or a restart adds to it. */
+const hashPattern = /(?<!\+\d*)[\da-f]{12,64}(?![\da-f])/g;
+/** The digests of a Kubernetes pod's annotations and variables, in the JSON of a spec or of its labels. */
+const podDigestPattern = /(?<="kubernetes\.metadata":"|"env-)[\da-f]{12}(?=")/g;
 
 interface Reader {
   readonly caller: Caller;
+  readonly keyedHash: (text: string) => string;
+  readonly namespace: string | undefined;
   /** Whether the caller is an editor of the namespace that the data belongs to. */
   readonly seesPasswords: boolean;
 }
 
 /**
  * Returns `value` without the parts that the caller may not read. `namespace` is the namespace in the
- * request's URL path.
+ * request's URL path. Without `keyedHash`, hashes become empty.
  */
-export function redacted<T>(caller: Caller, value: T, namespace?: string): T {
+export function redacted<T>(caller: Caller, value: T, namespace?: string, keyedHash = (_: string) => ""): T {
   if (hasRole(caller, "operator")) return value;
   // The shape stays the same: only strings are replaced, and optional fields removed.
-  return redactedValue(readerOf(caller, namespace), value) as T;
+  return redactedValue(readerOf({ caller, keyedHash }, namespace), value) as T;
 }
 
-function readerOf(caller: Caller, namespace: string | undefined): Reader {
-  return { caller, seesPasswords: hasRoleIn(caller, "editor", namespace) };
+function readerOf({ caller, keyedHash }: Pick<Reader, "caller" | "keyedHash">, namespace?: string): Reader {
+  return { caller, keyedHash, namespace, seesPasswords: hasRoleIn(caller, "editor", namespace) };
 }
 
 function redactedValue(outer: Reader, value: unknown): unknown {
@@ -45,9 +61,11 @@ function redactedValue(outer: Reader, value: unknown): unknown {
     return hasNamespace(outer.caller, owner) ? value : { kind: value["kind"] };
   }
   const namespace = namespaceOf(value);
-  const reader = namespace === undefined ? outer : readerOf(outer.caller, namespace);
+  const reader = namespace === undefined ? outer : readerOf(outer, namespace);
   if (isSpec(value)) return redactedSpec(reader, value);
-  return mapValues(value, (item, field) => redactedField(reader, field, item));
+  const shown = mapValues(value, (item, field) => redactedField(reader, field, item));
+  // Viewers may read a container's output.
+  return "stream" in value && value["isNote"] !== true ? { ...shown, text: value["text"] } : shown;
 }
 
 /**
@@ -55,7 +73,7 @@ function redactedValue(outer: Reader, value: unknown): unknown {
  * exception is `declined.cause`, Muster's explanation of why a config version failed to roll out.
  */
 function redactedSpec(reader: Reader, spec: DeploymentSpec): DeploymentSpec {
-  const shown = reader.seesPasswords ? spec : withheldSpec(spec);
+  const shown = reader.seesPasswords ? spec : withKeyedHashes(reader, withheldSpec(spec), podDigestPattern);
   const configs = shown.template.configs?.map(({ declined, ...copy }) =>
     declined === undefined
       ? copy
@@ -67,9 +85,23 @@ function redactedSpec(reader: Reader, spec: DeploymentSpec): DeploymentSpec {
 function redactedField(reader: Reader, field: string, value: unknown): unknown {
   // A job run's output is not redacted: it is part of the logs, which viewers may read.
   if (field === "output" || value === undefined) return value;
-  if (userMaps.includes(field)) return reader.seesPasswords ? value : withheldHashes(value);
+  if (userMaps.includes(field))
+    return reader.seesPasswords ? value : withKeyedHashes(reader, withheldHashes(value), podDigestPattern);
   if (privateFields.includes(field)) return reader.seesPasswords ? value : withheldValue(field, value);
+  if (hashFields.includes(field))
+    return reader.seesPasswords ? value : withKeyedHashes(reader, value, hashPattern);
+  // The NATS add-on exports events for `events --verify --file`.
+  if (chainFields.includes(field))
+    return reader.seesPasswords || reader.caller.program?.deployment.startsWith(`${systemNamespace}/`)
+      ? value
+      : undefined;
   return redactedValue(reader, value);
+}
+
+/** The result depends on the namespace, so that a guess that is deployed in another namespace does not match. */
+function withKeyedHashes<T>({ keyedHash, namespace }: Reader, value: T, pattern: RegExp): T {
+  const keyed = (hash: string): string => keyedHash(`${namespace} ${hash}`).slice(0, hash.length);
+  return JSON.parse(JSON.stringify(value).replaceAll(pattern, keyed));
 }
 
 /**

@@ -73,6 +73,7 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
       report: (replica, gauges) =>
         replica === caller.program ? api.gauges.report(replica, gauges) : refuse(),
     },
+    keyedHash: refuse,
     deployments,
     containers: containersFor(api, caller),
     fleet: fleetFor(api.fleet, caller),
