@@ -87,8 +87,6 @@ export type Note =
     })
   /** The ingress would refuse all requests, because it cannot use the verifier of a host's `auth`. */
   | (VerifierFault & { readonly kind: "verifier" })
-  /** A host stays served without its `auth`. */
-  | { readonly kind: "auth-removed"; readonly reason: string }
   /** Shared volumes force several deployments onto one node. */
   | {
       readonly kind: "gathered";

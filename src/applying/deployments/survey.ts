@@ -9,7 +9,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";
 import type { ApplyOptions } from "../kind.ts";
 import type { Note } from "../note.ts";
-import { lostAuthWarnings } from "../../model/ingress/verifiers.ts";
+import { refuseOpenings } from "./restrictions.ts";
 import { surveyHosts, type HostSurvey } from "./notes/ingress.ts";
 import { refuseForbidden } from "./permission-check.ts";
 import { colocationNotes } from "./notes/colocation.ts";
@@ -130,6 +130,7 @@ export async function survey(
     return !isStopped(spec) && (isStarted || (await changesTemplate(client, spec, view)));
   });
   const toPrune = options.prune === true ? left : [];
+  await refuseOpenings(client, { specs, views, toPrune, sequence, tagsOf });
   const quota = await withinQuota(
     client,
     await portsFreedFirst(client, dataFirst(specs, there)),
@@ -161,7 +162,6 @@ export async function survey(
     ...(guests.get(deploymentName(spec)) ?? []),
     ...(withPorts.find((one) => deploymentName(one.spec) === deploymentName(spec))?.notes ?? []),
     ...hosts.notesOf(spec),
-    ...lostAuthWarnings(before(spec), spec).map((reason) => ({ kind: "auth-removed", reason }) as const),
     ...(colocation.get(deploymentName(spec)) ?? []),
   ];
   const refusals = [...missingImages.flat(), ...quota.refusals];

@@ -5,7 +5,8 @@ import { missingObjects, type Declared } from "../declared.ts";
 import type { ApplyOptions, AreRunning, PendingChange, Work } from "../kind.ts";
 import { handOver, handoverOf, blockedErrors } from "./handover.ts";
 import { sleep } from "../../client/sleep.ts";
-import { placesWithoutAuth } from "../../model/ingress/verifiers.ts";
+import { addsRestriction } from "../../model/ingress/restrictions.ts";
+import { restrictAhead } from "./restrictions.ts";
 import { HostMoves, hostMovesOf, propagationMs } from "./host-moves.ts";
 import { withMountSources } from "./mount-sources.ts";
 import { tagNotes } from "./moved-tags.ts";
@@ -116,10 +117,10 @@ export async function workOfDeployments(
       // An entry that stays behind matches no later run.
       for (const namespace of new Set(repeated.map((spec) => spec.namespace)))
         await dropReplacedRuns(client, namespace).catch(ignoreRefusal);
-      // An open host that gains `auth` must be protected when the apply returns.
-      if (
-        specs.some((spec) => placesWithoutAuth(spec, found.views.get(deploymentName(spec))?.spec).length > 0)
-      )
+      const delayed = last.flatMap((spec) => found.views.get(deploymentName(spec)) ?? []);
+      await restrictAhead(client, [...delayed, ...(facts.isPruning ? left : [])], specs).catch(ignoreRefusal);
+      // A host that gains a restriction must have it when the apply returns.
+      if (specs.some((spec) => addsRestriction(found.views.get(deploymentName(spec))?.spec, spec)))
         await sleep(propagationMs);
       const done = await moves.complete(written, write);
       if (!facts.isPruning || done.refusals.length > 0) return done;

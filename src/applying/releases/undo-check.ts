@@ -90,14 +90,8 @@ async function checkTranslation(
   const specs = changed.flatMap((one) => specsOf(namespace, one)).filter(({ template }) => template.document);
   const steps = objects.filter(({ decision }) => decision.text !== undefined);
   if (specs.length + steps.length === 0 || (await client.self()).role === "operator") return;
-  const documents = steps.flatMap(({ name, before }) =>
-    before?.content === undefined ? [] : { namespace, name, content: before.content },
-  );
-  const deleted = steps.flatMap(({ name, before }) =>
-    before?.content === undefined ? { namespace, name } : [],
-  );
   const { specsGainingNames } = await import("../kubernetes/restored-objects.ts");
-  await refuseForbidden(client, await specsGainingNames(client, namespace, { specs, documents, deleted }));
+  await refuseForbidden(client, await specsGainingNames(client, namespace, specs, steps));
 }
 
 async function checkQuota(

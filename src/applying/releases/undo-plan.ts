@@ -10,9 +10,9 @@ import { releaseCommand } from "../../format/releases.ts";
 import { recreatedSpec, withPresentVolumes, type Decided } from "./undo-volumes.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { writeSameVolume } from "../deployments/handover.ts";
-import { lostAuthWarnings } from "../../model/ingress/verifiers.ts";
 import { otherDataProblem } from "../../model/storage/other-data.ts";
 import { keepingNewerData } from "./undo-data.ts";
+import { keepingRestrictingObjects, keepingRestrictions } from "./undo-restrictions.ts";
 import { formatName } from "../../format/volume-names.ts";
 
 export interface UndoOptions {
@@ -63,21 +63,23 @@ export async function prepareUndo(
       return { ...change, view, decision };
     }),
   );
+  const guarded = keepingRestrictions(namespace, decided);
   const deployments = withoutOverlaps(
     namespace,
     await withPresentVolumes(
       client,
       namespace,
-      options.isAutomatic ? keepingNewerData(namespace, decided) : decided,
+      options.isAutomatic ? keepingNewerData(namespace, guarded) : guarded,
     ),
   );
-  const objects = await Promise.all(
+  const restorable = await Promise.all(
     changes.objects.map(async (change) => {
       const current = await client.documents.get({ namespace, name: change.name });
       await client.documents.confirm(current);
       return { ...change, current, decision: decideObject(change, current) };
     }),
   );
+  const objects = await keepingRestrictingObjects(client, namespace, restorable);
   const all = [...deployments, ...objects];
   const held = deployments.filter(({ view }) => view?.heldUpdate !== undefined);
   const plan: UndoPlan = {
@@ -86,12 +88,7 @@ export async function prepareUndo(
     to,
     steps: [
       ...held.map(({ name }) => ({ name, text: "discards its held update" })),
-      ...deployments.flatMap(({ name, view, decision }) => {
-        if (decision.text === undefined) return [];
-        const warnings = view ? lostAuthWarnings(view.spec, restoredSpec(view.spec, decision)) : [];
-        return { name, text: [decision.text, ...warnings].join("; ") };
-      }),
-      ...objects.flatMap(({ name, decision: { text } }) => (text === undefined ? [] : { name, text })),
+      ...all.flatMap(({ name, decision: { text } }) => (text === undefined ? [] : { name, text })),
     ],
     kept: all.flatMap(({ name, decision: { kept, isBlocked = false } }) =>
       kept === undefined ? [] : { name, text: kept, isBlocked },

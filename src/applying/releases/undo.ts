@@ -28,6 +28,7 @@ import { waitUntilStopped } from "../deployments/writes.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { sleep } from "../../client/sleep.ts";
 import { hostItemsOf, withHosts } from "../../model/ingress/claims.ts";
+import { withRestrictionsOf } from "../../model/ingress/restrictions.ts";
 import { propagationMs, untilServing, type HostMove } from "../deployments/host-moves.ts";
 import { hostMovesOfUndo } from "./undo-hosts.ts";
 import { checkUndo } from "./undo-check.ts";
@@ -182,6 +183,11 @@ function stepsOf({ deployments, objects }: Prepared, moves: readonly HostMove[])
     const move = moves.find(({ from }) => from.name === name);
     if (move !== undefined && !endsStopped({ before }))
       early.push({ name, write: (client) => declareHosts(client, move.interim) });
+    else if (view !== undefined && version !== undefined) {
+      // The earlier version may rely on restrictions that have been removed since.
+      const guarded = withRestrictionsOf(view.spec, restoredSpec(view.spec, decision));
+      if (guarded !== view.spec) early.push({ name, write: (client) => declareHosts(client, guarded) });
+    }
     steps = move === undefined ? early : late;
     // The version of a stopped deployment may never have worked, so no replica may start with it.
     if (version !== undefined && endsStopped({ before })) add(name, (client, key) => client.scale(key, 0));

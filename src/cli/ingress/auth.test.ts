@@ -1,4 +1,4 @@
-/** The output of `ps`, `plan`, `apply` and `rollout undo` for hosts with `auth`. */
+/** The output of `ps` and `apply` for hosts with `auth`. */
 import { afterAll, expect, test } from "bun:test";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { propagationMs } from "../../applying/deployments/host-moves.ts";
@@ -12,7 +12,7 @@ const wiki = (hosts: readonly object[]) => ({ name: "wiki", image: "web", applic
 
 async function run(command: string, manifest?: object): Promise<string> {
   const { code, out, errors } = await node.muster(command, manifest && JSON.stringify(manifest));
-  expect(code, out + errors).toBe(command.startsWith("plan") ? 5 : 0);
+  expect(code, out + errors).toBe(0);
   return out + errors;
 }
 
@@ -37,21 +37,6 @@ test.each([
   await expectBlocked(false);
   await run(`scale ${service} 0 --wait`);
   await expectBlocked(true);
-});
-
-test("plan, apply and undo warn when a host that stays served loses auth", async () => {
-  const warning = "a.test/admin loses its auth";
-  const admin = { ...site, path: "/admin" };
-  const guarded = wiki([site, { ...admin, auth }]);
-  await run("apply -n lost -f - --wait", wiki([site, admin]));
-  expect(await run("apply -n lost -f - --wait", guarded)).not.toContain(warning);
-  for (const hosts of [[site, admin], [site], [{ ...site, host: "*.test" }]])
-    expect(await run("plan -n lost -f -", wiki(hosts))).toContain(warning);
-  for (const hosts of [[], [{ ...site, auth }], [{ ...site, path: "/other" }]])
-    expect(await run("plan -n lost -f -", wiki(hosts))).not.toContain(warning);
-  expect(await run("rollout undo -n lost --application docs")).toContain(warning);
-  await run("apply -n lost -f -", guarded);
-  expect(await run("apply -n lost -f -", wiki([site]))).toContain(warning);
 });
 
 test("apply gives the ingress time to enforce a new auth", async () => {

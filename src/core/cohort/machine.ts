@@ -18,6 +18,7 @@ import type { Instant, Machine } from "../machine.ts";
 import { applyCommand } from "./log/apply.ts";
 import { asLogged, conflictFlags, trialFlag } from "./log/entry-flags.ts";
 import { changeProblem } from "./leader/change-checks.ts";
+import { declaresHosts, specChangeKinds, withRestrictions } from "./leader/restriction-checks.ts";
 import type { OwnChange } from "./log/commands.ts";
 import { fleetOf, outdatedNodeNames, nodeName, type KnownFleet } from "./fleet.ts";
 import type { CohortEffect, CohortInput, VoterChange } from "./messages.ts";
@@ -302,6 +303,9 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       return this.#replyFromState(requestId);
     }
     if (this.#waiting.has(requestId)) return;
+    // The sender retries. The check of hosts needs the state to which the entry will apply.
+    const isUnsettled = !this.isActiveLeader || specChangeKinds.some((kind) => this.#proposals.has(kind));
+    if (isUnsettled && declaresHosts(change)) return this.#refuseNoLeader(requestId);
     // The receiving node has checked a declaration against its own census. It adds `exposure` even without one.
     const behind = outdatedNodeNames(this.#fleet ?? emptyFleet, protocolOfChange(change)).filter(
       (name) => change.kind !== "declare" || name !== unconfirmedMachine,
@@ -314,8 +318,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         message: `the deployment already has ${waitingRequestsMax} pending requests, which is the limit`,
         next: "try again in a moment",
       });
-    this.#waiting.add(requestId);
-    const command = {
+    const requested = {
       ...asLogged(change, this.#state, this.#fleet ?? emptyFleet),
       ...conflictFlags(change, this.#state, { fleet: this.#fleet ?? emptyFleet, by }),
       ...trialFlag(change, this.#leader.trials.isUntried(this.#state), this.#fleet ?? emptyFleet),
@@ -331,6 +334,11 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
             : "user",
       proposal: this.#proposals.number(),
     } as const;
+    const state = defined(this.#state, "the leader's state");
+    const checked = withRestrictions(state, requested, this.#fleet ?? emptyFleet, this.#sha256);
+    if (!checked.ok) return this.#reply(requestId, checked);
+    const command = checked.value;
+    this.#waiting.add(requestId);
     this.#proposals.add(command);
     this.#effects.push({ kind: "propose", proposal: command.proposal, command });
   }

@@ -1,6 +1,7 @@
 /** Finds the deployment writes that the agent would refuse, before any object is stored. */
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { DeploymentSpec, PortSpec } from "../../model/deployment/spec.ts";
+import { openedPlaces } from "../../model/ingress/restrictions.ts";
 import type { HostPort } from "../../model/network/host-port.ts";
 import { claimedPlaces, isCovered } from "../../model/network/port-claims.ts";
 import { hasCode, ProblemError } from "../../model/problems/problem.ts";
@@ -76,21 +77,25 @@ function withoutPorts(spec: DeploymentSpec, places: readonly HostPort[]): Deploy
   return { ...spec, ...(aliasMaps && { aliasMaps }), template: { ...spec.template, containers } };
 }
 
-/** Throws if the caller may not delete an object, or change a workload that depends on it. */
+/** Throws if the caller may not delete an object, or change a workload that depends on it, or open its host yet. */
 export async function checkRemoval(
   client: MusterClient,
   remove: readonly ObjectKey[],
   surroundings: Surroundings,
 ): Promise<void> {
   const { snapshot, context } = surroundings;
-  if (context.isOperator || remove.length === 0) return;
-  for (const key of remove) {
+  if (remove.length === 0) return;
+  for (const key of context.isOperator ? [] : remove) {
     const problem = editorProblem(key, snapshot) ?? (await new Leases(client).editorProblem(key));
     if (problem !== undefined) throw new ProblemError(problem);
   }
   // An operator-only deployment keeps its spec when an editor deletes another workload.
   const { deployments } = planChanges(snapshot, { put: [], remove }, context);
-  const editable = deployments.filter((change) => !isOperatorOnly(change));
-  for (const { refusal } of await dryRunChanges(client, editable, surroundings))
-    if (hasCode(refusal, "forbidden")) throw refusal;
+  const opens = ({ before, spec }: DeploymentChange): boolean =>
+    openedPlaces(before?.spec ?? spec, spec).length > 0;
+  const checked = deployments.filter((change) =>
+    context.isOperator ? opens(change) : !isOperatorOnly(change),
+  );
+  for (const change of await dryRunChanges(client, checked, surroundings))
+    if (change.refusal && (hasCode(change.refusal, "forbidden") || opens(change))) throw change.refusal;
 }

@@ -1,4 +1,4 @@
-/** The container ports behind a spec's ingress hosts. Cores use this file, because the site parser needs `URL`. */
+/** The container ports behind a spec's ingress hosts. Log entries use this file, because the site parser may change. */
 import type { Json } from "../deployment/programs.ts";
 import type { DeploymentSpec } from "../deployment/spec.ts";
 import { portsOf } from "../deployment/template.ts";

@@ -1,14 +1,16 @@
 /**
  * Compares the restrictions of two specs' hosts: `auth`, `users` and `addresses`. A restriction starts at once, and
- * ends only by a change of its own. The site parser needs `URL`, so a core gets these functions from its driver.
+ * ends only by a change of its own.
  */
 import type { Json } from "../deployment/programs.ts";
-import type { DeploymentSpec } from "../deployment/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../deployment/spec.ts";
 import { portsOf } from "../deployment/template.ts";
+import type { Problem } from "../problems/problem.ts";
+import { shortList } from "../short-list.ts";
 import { hostItemsOf, withHosts } from "./claims.ts";
 import { placeOf, wildcardOver } from "./owners.ts";
 import { anyHost, isList } from "./site-values.ts";
-import { formatSitePath, readSites, type Site } from "./site.ts";
+import { formatSitePath, placeOfSite, readSites, type Site } from "./site.ts";
 import { unverifiedFaultOf } from "./verifiers.ts";
 
 type Item = ReturnType<typeof hostItemsOf>[number];
@@ -106,6 +108,25 @@ export function openedPlaces(before: DeploymentSpec, after: DeploymentSpec): rea
   });
 }
 
+/** Refuses to remove a restriction while a version that may rely on it serves, or may yet start or return. */
+export function openingProblem(
+  before: DeploymentSpec,
+  after: DeploymentSpec,
+  { isNewVersion, isUpdating }: { readonly isNewVersion: boolean; readonly isUpdating: boolean },
+): Problem | undefined {
+  const isUnfinished = isUpdating || before.template.missing !== undefined;
+  const places = isNewVersion || isUnfinished ? openedPlaces(before, after) : [];
+  if (places.length === 0) return undefined;
+  const when = isNewVersion
+    ? "together with a new version"
+    : "until its latest version runs and is fully rolled out";
+  return {
+    code: "invalid-request",
+    message: `${deploymentName(after)} cannot remove a restriction of ${shortList(places, 3)} ${when}`,
+    next: "first roll out the new version with the current auth, users and addresses, then remove the restriction in an apply of its own",
+  };
+}
+
 /** Returns whether `after` refuses a request that `before` admits. No ingress serves a new deployment yet. */
 export function addsRestriction(before: DeploymentSpec | undefined, after: DeploymentSpec): boolean {
   return before !== undefined && gapsOf(after, before, admitsMore).length > 0;
@@ -132,4 +153,28 @@ export function withRestrictionsOf(spec: DeploymentSpec, guarded: DeploymentSpec
     }
   }
   return withHosts(spec, items);
+}
+
+/**
+ * Returns the hosts with which to compare `spec` when several deployments change from `before` to `after`: the
+ * deployment's own, and those of each deployment from which it takes over a host and path.
+ */
+export function formerHostsOf(
+  spec: DeploymentSpec,
+  before: readonly DeploymentSpec[],
+  after: readonly DeploymentSpec[],
+): DeploymentSpec {
+  const versionIn = (all: readonly DeploymentSpec[], one: DeploymentSpec) =>
+    all.find((other) => deploymentName(other) === deploymentName(one));
+  const own = versionIn(before, spec) ?? withHosts(spec, []);
+  const claimed = new Set(entriesOf(spec).map(({ site }) => placeOfSite(site)));
+  const inherited = before.flatMap((old) => {
+    if (old === own || claimed.size === 0) return [];
+    const staying = entriesOf(versionIn(after, old) ?? withHosts(old, [])).map(({ site }) =>
+      placeOfSite(site),
+    );
+    const lost = entriesOf(old).filter(({ site }) => !staying.includes(placeOfSite(site)));
+    return lost.some(({ site }) => claimed.has(placeOfSite(site))) ? lost.map(({ item }) => item) : [];
+  });
+  return inherited.length === 0 ? own : withHosts(own, [...inherited, ...hostItemsOf(own)]);
 }

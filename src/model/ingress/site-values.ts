@@ -7,6 +7,9 @@ import { ok, refused, type Outcome } from "../outcome.ts";
 import type { Json } from "../deployment/programs.ts";
 import { withoutHashes } from "../permissions/password-hash.ts";
 
+/** Cores import this file, and are compiled without the types of a runtime. The function is pure. */
+declare const URL: { parse(text: string): { readonly hostname: string } | null };
+
 export interface SitePath {
   /** `/`, or `/api`: letters, digits and `-._~@` between slashes. */
   readonly path: string;

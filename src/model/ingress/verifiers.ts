@@ -1,13 +1,12 @@
 /** The verifiers of forward authentication, and the rule for which sites may use a verifier. */
 import type { DeploymentName } from "../ids.ts";
 import { includesPort, isCaller, portsAllowedTo, type Reach } from "../network/reach.ts";
-import { isStopped } from "../deployment/replica-count.ts";
 import type { DeploymentSpec } from "../deployment/spec.ts";
 import type { ProgramProblem } from "../problems/reported-problems.ts";
-import { claimsOfSpec, hostItemsOf } from "./claims.ts";
-import { anyHost, isMap, siteValues } from "./site-values.ts";
-import { namespaceOf, wildcardOver, type Claim } from "./owners.ts";
-import { formatSitePath, type Auth, type Site } from "./site.ts";
+import { hostItemsOf } from "./claims.ts";
+import { isMap, siteValues } from "./site-values.ts";
+import { namespaceOf, type Claim } from "./owners.ts";
+import type { Auth, Site } from "./site.ts";
 import type { VerifierFault } from "./status.ts";
 
 export const authOf = (site: Site): Auth | undefined => (site.kind === "web" ? site.auth : undefined);
@@ -59,33 +58,6 @@ const verifierName = ({ service }: Auth, namespace: string): DeploymentName =>
 export function verifiersOf(spec: Pick<DeploymentSpec, "namespace" | "programs">): readonly DeploymentName[] {
   const all = hostItemsOf(spec).flatMap((item) => (item["auth"] ? siteValues.auth(item["auth"]) : []));
   return [...new Set(all.flatMap((auth) => (auth.ok ? verifierName(auth.value, spec.namespace) : [])))];
-}
-
-/** Returns the hosts and paths that have `auth` in `guarded`, and whose requests `other` serves without it. */
-export function placesWithoutAuth(guarded?: DeploymentSpec, other?: DeploymentSpec): readonly string[] {
-  if (guarded === undefined || other === undefined || verifiersOf(guarded).length === 0) return [];
-  const sites = claimsOfSpec(other).flatMap(({ site }) => (site.kind === "tls" ? [] : site));
-  const longestFirst = sites.toSorted((a, b) => b.prefix.length - a.prefix.length);
-  return claimsOfSpec(guarded).flatMap(({ site }) => {
-    if (site.kind !== "web" || site.auth === undefined) return [];
-    const [serving] = [site.host, wildcardOver(site.host), anyHost].flatMap((host) =>
-      longestFirst.filter((one) => one.host === host && site.prefix.startsWith(one.prefix)),
-    );
-    const isOpen = serving?.kind === "web" && serving.auth === undefined && !unverifiedFaultOf(serving);
-    return isOpen ? `${site.host}${formatSitePath(site).replace(/^\/$/, "")}` : [];
-  });
-}
-
-/** Returns a warning for each host and path that a change leaves served without its `auth`. */
-export function lostAuthWarnings(
-  before: DeploymentSpec | undefined,
-  after: DeploymentSpec,
-): readonly string[] {
-  if (isStopped(after)) return [];
-  return placesWithoutAuth(before, after).map(
-    (place) =>
-      `${place} loses its auth, so requests reach the application without verification; declare auth again to protect it`,
-  );
 }
 
 /**

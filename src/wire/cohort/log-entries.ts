@@ -6,6 +6,7 @@ import { concurrentRunsMax, parallelMax } from "../../model/jobs/job.ts";
 import { historyKinds } from "../../model/cohort/event.ts";
 import { versionOutcomes } from "../../model/views.ts";
 import { helpsSchema } from "../schemas/advice.ts";
+import { programsSchema } from "../schemas/programs.ts";
 import { dueFields, jobStateSchema } from "../schemas/job.ts";
 import {
   containerReportsSchema,
@@ -80,6 +81,7 @@ const request = {
   opensConflict: v.exactOptional(v.literal(true)),
   endsConflicts: v.exactOptional(v.literal(true)),
   restatesSpec: v.exactOptional(v.literal(true)),
+  restricted: v.exactOptional(programsSchema),
 };
 
 const conflictFields = { atMs: millisSchema, cause: causeSchema, helps: helpsSchema };

@@ -29,7 +29,6 @@ export function formatNote(key: Key, note: Note): string {
       return "its hosts are not routed until the ingress is installed: muster add ingress mail=YOUR-ADDRESS";
     case "private-locks":
       return `under this runtime, other replicas do not see a replica's file locks in ${note.target}, so a database or log file with several writers can be corrupted: give each replica its own volume, or use runc`;
-    case "auth-removed":
     case "exposure":
     case "held-by-editor":
     case "stops-first":

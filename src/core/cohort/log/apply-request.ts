@@ -72,6 +72,11 @@ export function applyRequest(draft: Draft, change: UserChange & RequestStamp): v
   draft.requests.set(requestId, response);
   if (keepsAdvice !== true) dropSuggestions(draft, requestId, response);
   if (!response.ok) return;
+  if (change.restricted !== undefined) {
+    // A held update from before the merge would replace these hosts.
+    if (change.kind === "met") dropUpdate(draft, causeText("changed-elsewhere", { where: "partition" }));
+    applySpec(draft, { ...draft.spec, programs: change.restricted }, draft.templateHash);
+  }
   if (change.endsConflicts === true) draft.conflicts = undefined;
   if (change.restatesSpec === true && !response.value.changed) {
     draft.specVersion += 1;

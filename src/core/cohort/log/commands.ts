@@ -21,6 +21,7 @@ import type { Pin } from "../../../model/images/pin.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import type { Programs } from "../../../model/deployment/programs.ts";
 import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
 import type { Branch, Handover, HeldInstance } from "../../../model/cohort/ancestry.ts";
 import type { AwaitedVersions, DeclaredOrder } from "../../../model/deployment/update-order.ts";
@@ -350,6 +351,8 @@ export interface RequestStamp {
   readonly endsConflicts?: true;
   /** Added by the leader: the request uses up a spec version even if it changes nothing. */
   readonly restatesSpec?: true;
+  /** Added by the leader: the spec's `programs` after the request, with the restrictions that its hosts must have. */
+  readonly restricted?: Programs;
 }
 
 /** A change that the leader proposes without a user request. */

@@ -6,6 +6,7 @@
  * - `checksEnds` and `keepsCopies` in versions/single-replica.test.ts
  * - `keepsRuns` of `met` in jobs/jobs.test.ts
  * - `attempts` and `keepsAttempts` of `met` in jobs/jobs.test.ts
+ * - `restricted` in leader/restriction-checks.test.ts
  * - `fencesByEpoch` in locks/apply-locks.test.ts
  * - `keepsCurrent` and `staysCurrent` in storage/copies.test.ts
  */

@@ -14,6 +14,7 @@
  * | `endsConflicts`    | users' changes     | leaves the open conflicts open                                          |
  * | `restatesSpec`     | `scale`, `declare` | uses no spec version if the spec is already as requested                |
  * | `prefers`          | `met`              | keeps this lineage's spec exactly if this lineage has changed it        |
+ * | `restricted`       | `declare`, `met`   | adds no restriction of a held update or of another lineage to the hosts |
  * | `keepsRunning`     | `scale`, `declare` | removes the highest slots, even if only their replicas run              |
  * | `keepsVersion`     | `declare`          | starts no version history                                               |
  * | `endsFailure`      | `declare`          | leaves the last automatic rollback reported                             |
@@ -35,7 +36,7 @@
  * | `keepsCurrent`     | `storage`          | makes the other copy outdated at a `begin`                              |
  * | `staysCurrent`     | `storage`          | makes the `unusable` copy outdated                                      |
  *
- * The machine adds `keepsAdvice`, the job controller adds `isExact`, the replica controller adds `protectsData`,
+ * The machine adds `keepsAdvice` and `restricted`, the job controller adds `isExact`, the replica controller adds `protectsData`,
  * and a replica's node adds the last three. The functions below add the others. Each flag has a replay test in `entry-flags.test.ts`, or is named in its header.
  * A new flag may be logged only once `outdatedNodeNames` is empty for its protocol version.
  */

@@ -45,6 +45,7 @@ import {
 } from "../../cohorts/specs/sealed-spec.ts";
 import { openHistory } from "../../cohorts/history/history-stream.ts";
 import { editorChangeProblem } from "../admission/editor-dry-run.ts";
+import { predictOpeningProblem } from "../admission/opening-dry-run.ts";
 import { Admission, type AdmissionPorts, type AdmittedChange } from "../admission/admission.ts";
 import { specAcceptanceProblem, withAdmittedExposure } from "./spec-acceptance.ts";
 import { listDeployments, liveRecords } from "./list-records.ts";
@@ -304,11 +305,11 @@ export class DeploymentRequests implements DeploymentsApi {
       this.#ports.discovery,
     );
     if (!exposed.ok) return exposed;
+    const stored = withStoredReach(this.#ports.discovery, sealed.value, found.ok ? found.value : undefined);
     const problem =
       this.#acceptanceProblem(spec) ??
-      unlistedPortProblem(
-        withStoredReach(this.#ports.discovery, sealed.value, found.ok ? found.value : undefined),
-      ) ??
+      unlistedPortProblem(stored) ??
+      (found.ok ? await predictOpeningProblem(this.#ports.clock, this, stored, found.value) : undefined) ??
       (found.ok || found.error.code === "not-found"
         ? splitProblem(spec, found.ok ? found.value : undefined)
         : undefined) ??

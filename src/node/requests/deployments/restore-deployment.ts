@@ -13,6 +13,7 @@ import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts"
 import type { VolumeStore } from "../../../ports/volume-store.ts";
 import type { WriteResponse } from "../../../api/writes.ts";
 import { refused, type Outcome } from "../../../model/outcome.ts";
+import { withRestrictionsOf } from "../../../model/ingress/restrictions.ts";
 import { lookUp, type LookUpPorts } from "./look-up.ts";
 
 /**
@@ -26,7 +27,11 @@ export async function restoreDeployment(
   const { record } = await lookUp(ports, deploymentIdOf(saved.spec.namespace, saved.spec.name));
   if (record !== undefined && record.epoch > saved.epoch) return undefined;
   const problem = await registerSavedData(ports, saved);
-  return problem === undefined ? bootstrapCohort(ports, restoreRequestOf(saved)) : refused(problem);
+  // The fleet may have restricted the deployment's hosts after the backup.
+  const spec = withRestrictionsOf(saved.spec, record?.declaration?.spec ?? saved.spec);
+  return problem === undefined
+    ? bootstrapCohort(ports, restoreRequestOf({ ...saved, spec }))
+    : refused(problem);
 }
 
 function restoreRequestOf(saved: SavedDeployment): Parameters<typeof bootstrapCohort>[1] {
