@@ -70,8 +70,6 @@ export type Note =
   | { readonly kind: "job-skipped"; readonly job: string }
   /** The deployment's namesake in another namespace writes to the same host path. */
   | { readonly kind: "shared-directory"; readonly path: string; readonly other: string }
-  /** An operator-only deployment comes second to something that editors control. */
-  | { readonly kind: "held-by-editor"; readonly reason: string }
   /** Bind-mounted files have changed since a replica started. */
   | { readonly kind: "files-edited"; readonly paths: readonly string[] }
   /** The deployment has hosts, but the fleet has no ingress. */

@@ -32,6 +32,7 @@ import {
   declareHeaders,
   protocolHeaders,
   pinsHeaders,
+  sharersHeaders,
   writeHeaders,
   type DeclareOptions,
 } from "./http/write-headers.ts";
@@ -205,11 +206,9 @@ export class MusterClient {
     });
   }
 
-  async dryRun(spec: DeploymentSpec) {
-    return this.#json("POST /v1/deployments/:namespace/:name/dry-run", {
-      key: spec,
-      body: await asSupported(this, spec),
-    });
+  async dryRun(spec: DeploymentSpec, sharers?: readonly string[]) {
+    const [headers, body] = [sharersHeaders(sharers), await asSupported(this, spec)];
+    return this.#json("POST /v1/deployments/:namespace/:name/dry-run", { key: spec, body }, { headers });
   }
 
   dryRunRollback(key: DeploymentKey, to: number) {

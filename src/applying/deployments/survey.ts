@@ -11,7 +11,7 @@ import type { ApplyOptions } from "../kind.ts";
 import type { Note } from "../note.ts";
 import { refuseOpenings } from "./restrictions.ts";
 import { surveyHosts, type HostSurvey } from "./notes/ingress.ts";
-import { refuseForbidden } from "./permission-check.ts";
+import { refuseExposed, refuseForbidden } from "./permission-check.ts";
 import { colocationNotes } from "./notes/colocation.ts";
 import { withKeptTemplate } from "./kept-templates.ts";
 import { deploymentsIn } from "../../model/deployment/declaration.ts";
@@ -39,7 +39,7 @@ import { fileLockNotes } from "./notes/file-locks.ts";
 import { refuseBlocked } from "./blocked-services.ts";
 import { refuseUnbuilt } from "./unbuilt-images.ts";
 import { sharedDirectoryNotes } from "./notes/shared-directories.ts";
-import { editorNotes } from "./notes/editors.ts";
+import { sharersOf } from "../../model/permissions/earlier-holders.ts";
 import { guestNotes } from "./notes/guests.ts";
 import { refuseRenamedVolumes } from "./renamed-volumes.ts";
 import { refuseSplitVolumes } from "./split-volumes.ts";
@@ -64,6 +64,8 @@ export interface Survey {
   readonly sequence: Sequence;
   readonly hosts: HostSurvey;
   readonly tagsOf: (spec: DeploymentSpec) => MovedTags;
+  /** Returns the deployments of this apply with which an operator-only spec overlaps. */
+  readonly sharers: (spec: DeploymentSpec) => readonly string[];
   /** Returns the notes for a spec, except those about image tags. */
   readonly notesOf: (spec: DeploymentSpec) => readonly Note[];
 }
@@ -143,10 +145,13 @@ export async function survey(
   const nodes = await nodesForCopies(client, specs);
   const guests = await guestNotes(client, specs, toPrune);
   const sharedDirectories = await sharedDirectoryNotes(client, specs, there);
-  const heldByEditors = await editorNotes(client, specs, toPrune);
+  const applied = [...specs, ...[...views.values(), ...toPrune].map(({ spec }) => spec)].filter(
+    (spec) => declared.resolved?.workloads.get(deploymentName(spec))?.isWritten !== false,
+  );
+  const sharers = (spec: DeploymentSpec): readonly string[] => sharersOf(spec, applied);
+  for (const spec of unchecked) await refuseExposed(client, spec, sharers(spec));
   const exposures = await exposureNotes(client, specs, [...left, ...views.values()], { services });
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
-    ...(heldByEditors.get(deploymentName(spec)) ?? []),
     ...sharedDirectories(spec),
     ...exposures(spec),
     ...portNotes(spec, network),
@@ -165,7 +170,7 @@ export async function survey(
     ...(colocation.get(deploymentName(spec)) ?? []),
   ];
   const refusals = [...missingImages.flat(), ...quota.refusals];
-  return { specs, left, views, there, quota, refusals, sequence, hosts, tagsOf, notesOf };
+  return { specs, left, views, there, quota, refusals, sequence, hosts, tagsOf, notesOf, sharers };
 }
 
 async function refuseUnlistedPorts(

@@ -58,7 +58,7 @@ export async function workOfDeployments(
     const missing = pathsToCreate(declared.composed?.missing ?? [], spec, there);
     const pins = order.runsAgain ? await pinsToRunAgain(client, found, spec) : tags.pins;
     const response = await withMountSources(spec, missing, () =>
-      send(moves.current(spec), { createOnly: false, pins, ...order }),
+      send(moves.current(spec), { createOnly: false, pins, sharers: found.sharers(spec), ...order }),
     );
     const view = found.views.get(deploymentName(spec));
     const edits =

@@ -19,8 +19,7 @@ import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { displayName, findAddOn } from "./add-on-names.ts";
 import { listInstalledAddons, buildAddonDeclaration, addonNameOf, requireAddon } from "./declaration.ts";
-import type { Write } from "../../applying/changes.ts";
-import { checkHeldNames } from "./held-names.ts";
+import { refuseExposed } from "../../applying/deployments/permission-check.ts";
 import { refuseForeignStore, unmarkRemoval } from "./leftover-store.ts";
 import { parametersHelp, readParameters } from "./parameters.ts";
 import { quotaCovering } from "../../model/quota/quota.ts";
@@ -98,8 +97,8 @@ export function registerAdd(program: Program, context: CliContext): void {
         await noteKept();
         return writeManifests(context, flags, declarations);
       }
-      for (const { spec } of declarations)
-        for (const warning of await checkHeldNames(client, spec, before)) await printNote(`note: ${warning}`);
+      // The add-on's own check may already send a login to the repository.
+      for (const { spec } of declarations) await refuseExposed(client, spec);
       for (const { spec } of declarations)
         await addon.check?.(declaring, client, {
           spec,
@@ -114,16 +113,9 @@ export function registerAdd(program: Program, context: CliContext): void {
       } = await apply(client, { declarations }, { acceptsMissingImages: true });
       if (writes.length > 0) await noteKept();
       if (before === undefined && writes.length > 0) await unmarkRemoval(client, self);
-      const shown = flags.json === true ? writes : writes.map(withoutHolderNotes);
-      await showWrites(context, client, shown, { ...flags, ...(wait ? { wait } : {}) }, rest);
+      await showWrites(context, client, writes, { ...flags, ...(wait ? { wait } : {}) }, rest);
       if (addon.hint !== undefined) await printNote(await addon.hint(declaring, client));
     });
-}
-
-/** `checkHeldNames` has printed these notes. */
-function withoutHolderNotes(write: Write): Write {
-  if (write.kind !== "deployment" || write.notes === undefined) return write;
-  return { ...write, notes: write.notes.filter(({ kind }) => kind !== "held-by-editor") };
 }
 
 async function activeSpecOf(client: MusterClient, self: Instance): Promise<DeploymentSpec | undefined> {

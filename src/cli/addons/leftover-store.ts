@@ -7,7 +7,7 @@
  * is still the newest value at the next `muster add`, the store was not changed in between.
  */
 import { ignoreRefusal, ProblemError, hasCode } from "../../model/problems/problem.ts";
-import { hasEditor } from "./held-names.ts";
+import { editorOf } from "../../model/permissions/earlier-holders.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import {
   leaseStoreName,
@@ -42,7 +42,7 @@ export async function refuseForeignStore(client: MusterClient, store: StoreKey):
   // Only an operator can install an add-on. Skip this check for other callers, so that they get the agent's
   // permission error.
   if ((await client.self()).role !== "operator") return;
-  if (!(await hasEditor(client, store.namespace))) return;
+  if (editorOf(store.namespace, (await client.access()).access) === undefined) return;
   const name = deploymentName(store);
   throw new ProblemError({
     code: "conflict",

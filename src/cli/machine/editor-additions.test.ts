@@ -150,7 +150,7 @@ beforeAll(async () => {
     inShop("admin", { privileged: true, ...reach, mounts: [sharedMount], files: secretFile("login") }),
     " --wait",
   );
-  await applied(root, inShop("later", { api: "namespace", after: { migrate: "ready" } }));
+  await applied(root, inShop("later", { api: "self", after: { migrate: "ready" } }));
   await applied(root, {
     ...{ namespace: "safe", name: "backup", image: "web", api: "fleet", replicas: 0 },
     ...{ labels: { "muster.program": "backup" }, command: ["repository=s3:https://store.example.org/files"] },
@@ -512,29 +512,50 @@ test("an editor cannot write the secrets, store and Leases of an operator-only d
 describe("an operator who comes second", () => {
   const inBlog = (name: string, fields: object) => ({ ...inShop(name, fields), namespace: "blog" });
 
-  test("is warned once of each name, host and volume that an editor holds", async () => {
-    const held = { hosts: [{ host: "c.test", path: "/x", port: 80 }], mounts: [sharedMount] };
-    await applied(editor, inBlog("first", { ...held, aliases: ["second", "git.example.org"] }));
+  // The grant of blog would be refused for the verifier blog/gate.
+  beforeAll(async () => {
+    await root.muster("delete shop/admin --wait");
+    expect(await root.muster("access add ann --role editor -n blog")).toMatchObject({ code: 0 });
+  });
+  const refusal = async (manifest: object): Promise<string> => {
+    const { code, errors } = await apply(root, manifest);
+    expect(code, errors).toBe(1);
+    return errors;
+  };
+
+  test("is refused each name, host and volume that an editor holds, unless both are in one apply", async () => {
+    const hosts = [{ host: "c.test", path: "/x", port: 80 }];
+    const first = inBlog("first", { hosts, mounts: [sharedMount], aliases: ["taken"] });
+    await applied(editor, first);
     await editor.client.documents.put({
       namespace: "blog",
       name: "note",
       content: "",
       alias: "other=a.test",
     });
-    const second = inBlog("second", {
-      ...held,
-      hosts: [{ host: "c.test", port: 80 }],
-      aliases: ["other"],
-      privileged: true,
-    });
-    const warnings = await applied(root, second);
-    for (const thing of ["name second", "name git.example.org", "host c.test", "volume data"])
-      expect(warnings).toMatch(new RegExp(`the ${thing} .* blog/first, which editors can change`));
-    expect(warnings).toContain("the document blog/note");
-    expect(await applied(root, { ...second, env: { V: "2" } })).not.toContain("editors");
+    const second = (fields: object) => inBlog("second", { privileged: true, ...fields });
+    const all = { aliases: ["taken"], hosts: [{ host: "c.test", port: 80 }], mounts: [sharedMount] };
+    for (const [field, value] of Object.entries(all)) {
+      const spec = specOf(second({ [field]: value }));
+      for (const error of [
+        await refusal(second({ [field]: value })),
+        await errorOf(root.client.declare(spec, { createOnly: true })),
+      ])
+        expect(error).toContain("but blog/first, which editors can change");
+    }
+    expect(await refusal(second({ aliases: ["other"] }))).toContain("the document blog/note");
+    expect(await refusal({ ...second({ hosts }), namespace: "other" })).toContain("but blog/first");
+    const both = [first, second(all)].map((one) => JSON.stringify(one)).join("\n---\n");
+    expect(await root.muster("apply -f -", both)).toMatchObject({ code: 0 });
+    await applied(root, second({ ...all, aliases: ["taken", "free"], env: { V: "2" } }));
   });
 
-  test("is warned of an editor's held update, and owns the hosts and volumes in a held update", async () => {
+  test("is not refused in a namespace without editors", async () => {
+    await applied(root, { ...inBlog("first", { aliases: ["second"] }), namespace: "own" });
+    await applied(root, { ...inBlog("second", { privileged: true }), namespace: "own" });
+  });
+
+  test("is refused what an editor's held update has, and owns the hosts and volumes in a held update", async () => {
     const hold = async (user: User, name: string, fields: object) => {
       const spec = specOf(inBlog(name, { ...fields, after: { absent: "ready" }, env: { V: "2" } }));
       await applied(user, inBlog(name, {}), " --wait");
@@ -546,9 +567,12 @@ describe("an operator who comes second", () => {
     };
     const mounting = (volume: string) => ({ mounts: [{ ...sharedMount, volume }] });
     await hold(editor, "waiting", { aliases: ["third"], ...mounting("third") });
-    const warnings = await applied(root, inBlog("third", { privileged: true, ...mounting("third") }));
-    for (const verb of ["has", "writes"])
-      expect(warnings).toContain(`blog/waiting, which editors can change, already ${verb} it`);
+    expect(await refusal(inBlog("third", { privileged: true }))).toContain(
+      "blog/waiting, which editors can change, already has it",
+    );
+    expect(await refusal(inBlog("mounter", { privileged: true, ...mounting("third") }))).toContain(
+      "blog/waiting, which editors can change, already writes it",
+    );
     const hosts = [{ host: "d.test", port: 80 }];
     await hold(root, "fourth", { privileged: true, hosts, ...mounting("fourth") });
     expect((await apply(editor, inBlog("web", mounting("fourth")))).errors).toContain(
@@ -559,12 +583,12 @@ describe("an operator who comes second", () => {
     );
   });
 
-  test("is warned of a volume that an editor's unfinished update can still return to", async () => {
+  test("is refused a volume that an editor's unfinished update can still return to", async () => {
     const mounts = [{ ...sharedMount, volume: "drafts" }];
     await applied(editor, inBlog("writer", { mounts }), " --wait");
     await applied(editor, inBlog("writer", { env: { V: "2" } }));
     await editor.muster("rollout pause writer -n blog");
-    expect(await applied(root, inBlog("archive", { privileged: true, mounts }))).toContain(
+    expect(await refusal(inBlog("archive", { privileged: true, mounts }))).toContain(
       "blog/writer, which editors can change, already writes it",
     );
   });
@@ -573,28 +597,18 @@ describe("an operator who comes second", () => {
     await applied(root, inBlog("old", { aliases: ["kubernetes.default.svc"] }));
     expect(await root.muster("add pod-api -n blog --no-wait")).toMatchObject({
       code: 1,
-      errors: expect.stringContaining(
-        "blog/old, which editors can change, has the alias kubernetes.default.svc",
-      ),
+      errors: expect.stringContaining("the name kubernetes.default.svc leads to blog/pod-api, but blog/old"),
     });
+    await root.muster("delete blog/old --wait");
   });
 
-  test("is warned by run, and cannot add a backup whose repository an editor's alias hides", async () => {
-    await root.muster("access add ann --role editor -n blog");
+  test("is refused by run, and cannot add a backup whose repository an editor's alias hides", async () => {
     await applied(root, inBlog("stand-in", { aliases: ["sixth", "store.test"] }));
     const { errors } = await root.muster("run -n blog --name sixth --privileged web");
-    expect(errors).toContain("the name sixth leads to blog/sixth, and blog/stand-in");
+    expect(errors).toContain("the name sixth leads to blog/sixth, but blog/stand-in");
     const add = "add backup -n blog --no-wait repository=rest:http://store.test:8000/ password=-";
     expect((await root.muster(add, "example")).errors).toContain(
-      "blog/stand-in, which editors can change, has the alias store.test",
-    );
-  });
-
-  test("is warned if an editor can read the secrets of a new verifier", async () => {
-    await root.muster("access add ann --role editor -n blog");
-    const hosts = [{ host: "e.test", port: 80, auth: { service: "web", port: 80 } }];
-    expect(await applied(root, inBlog("fifth", { privileged: true, hosts }))).toContain(
-      "ann can read the secrets of the verifier blog/web",
+      "the name store.test gets the connections to the repository of blog/backup, but blog/stand-in",
     );
   });
 });

@@ -16,22 +16,29 @@ export function pinsHeaders(pins: readonly Pin[] = []): Readonly<Record<string, 
   return pins.length === 0 ? {} : { "muster-pins": JSON.stringify(pins) };
 }
 
+export function sharersHeaders(sharers: readonly string[] = []): Readonly<Record<string, string>> {
+  return sharers.length === 0 ? {} : { "muster-shares-with": sharers.join() };
+}
+
 export type DeclareOptions = DeclaredOrder & {
   readonly createOnly: boolean;
   /** The request fails with `changed` unless the deployment's current spec is still the spec in `basis`. */
   readonly basis?: DeploymentView;
   readonly pins?: readonly Pin[];
+  readonly sharers?: readonly string[];
 };
 
 export function declareHeaders({
   createOnly,
   basis,
   pins,
+  sharers,
   ...order
 }: DeclareOptions): Record<string, string> {
   return {
     ...writeHeaders(),
     ...pinsHeaders(pins),
+    ...sharersHeaders(sharers),
     ...(hasOrder(order) ? { "muster-order": JSON.stringify(orderOf(order)) } : {}),
     ...(createOnly ? { "if-none-match": "*" } : {}),
     ...(basis === undefined ? {} : { "if-match": versionTag(basis) }),

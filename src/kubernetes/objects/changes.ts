@@ -20,13 +20,7 @@ import { keptSpecsOf, outdatedBy } from "./kept-specs.ts";
 import { isLeftAlone, sourceFields } from "./operator-workloads.ts";
 import { withJobSettings } from "./job-settings.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
-import {
-  divertedNameErrors,
-  documentAliasOf,
-  earlierHolderWarnings,
-  movedPortWarnings,
-  takenNameDiagnostics,
-} from "./service-names.ts";
+import { divertedNameErrors, documentAliasOf, movedPortWarnings } from "./service-names.ts";
 import { bindingOf, claimKind, withBinding } from "../claims/binding.ts";
 
 export interface Put extends ObjectRecord {
@@ -117,8 +111,6 @@ export function planChanges(
     ];
     diagnostics.push(
       ...errors,
-      ...takenNameDiagnostics(change, translation.workloads, snapshot),
-      ...earlierHolderWarnings(change, translation.workloads, surroundings.input.changed ?? [], snapshot),
       ...takeoverNotes(change),
       ...missingNotes(change),
       ...movedPortWarnings(change),

@@ -13,6 +13,8 @@ import { editorProblem, isOperatorOnly } from "./operator-workloads.ts";
 import type { ObjectKey } from "../object.ts";
 import { aliasBehind, allPortsOf } from "../../model/network/published-aliases.ts";
 import { Leases } from "./leases.ts";
+import { sharersOf } from "../../model/permissions/earlier-holders.ts";
+import { refuseSharedAdditions } from "./service-names.ts";
 
 export interface CheckedChange extends DeploymentChange {
   readonly refusal?: ProblemError;
@@ -37,12 +39,15 @@ export async function dryRunChanges(
   { snapshot, context, leaving = [] }: Surroundings,
 ): Promise<readonly CheckedChange[]> {
   const released = claimedPlaces([...leaving.flatMap(allPortsOf), ...changes.flatMap(releasedPorts)]);
+  const written = changes.filter(({ isWritten }) => isWritten);
+  const applied = [...leaving, ...written.flatMap(({ spec, before }) => [spec, before?.spec ?? spec])];
   const checked: CheckedChange[] = [];
   for (const change of changes) {
     try {
       const sealed = change.before && (await checkDeployment(client, change));
       if (change.before !== undefined && sealed === undefined) continue;
-      await client.dryRun(withoutPorts(change.spec, released));
+      if (context.isOperator) await refuseSharedAdditions(client, change, changes, snapshot);
+      await client.dryRun(withoutPorts(change.spec, released), sharersOf(change.spec, applied));
       checked.push({ ...change, sealed });
     } catch (error) {
       if (!(error instanceof ProblemError)) throw error;

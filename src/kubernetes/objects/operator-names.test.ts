@@ -158,9 +158,17 @@ test("an operator can send two workloads before the claim that they share", asyn
   expect(spec.template.containers[0]?.mounts).toContainEqual(expect.objectContaining({ volume: "data" }));
 });
 
-test("an operator can add a claim and its workload while an editor's workload waits for that claim", async () => {
+const refusalOf = async (objects: readonly string[]): Promise<string> => {
+  await node.muster("access add ann --role editor -n shop");
+  const before = await state();
+  const { code, errors } = await node.muster("apply -f - -n shop", fileOf(...objects));
+  expect([code, await state()]).toEqual([1, before]);
+  return errors;
+};
+
+test("an operator cannot add a claim and its workload while an editor's workload waits for that claim", async () => {
   await applied(editor, [mounting(deployment("web"), false)]);
-  expect(await applied(node, [claim, adminWithClaim])).toContain("shop/web, which editors can change");
+  expect(await refusalOf([claim, adminWithClaim])).toContain("shop/web, which editors can change");
 });
 
 test("an operator can share a host on purpose, and the editor can then update the workload", async () => {
@@ -171,12 +179,15 @@ test("an operator can share a host on purpose, and the editor can then update th
   expect((await client.inspect({ namespace: "shop", name: "web" })).spec.programs).toBeDefined();
 });
 
-test("an operator who comes second is warned of an editor's Ingress and labels", async () => {
-  const twin = deployment("twin").replaceAll("app: twin", "app: admin");
-  await applied(editor, [...web(1), ingress("web", "Exact"), twin]);
-  const warnings = await applied(node, admin);
-  expect(warnings).toContain(
-    "the host admin.test overlaps a host of shop/admin, and shop/web, which editors can change",
+test("an operator who comes second to an editor's Ingress must apply both workloads together", async () => {
+  await applied(editor, [...web(1), ingress("web", "Exact")]);
+  expect(await refusalOf(admin)).toContain(
+    "the host admin.test overlaps a host of shop/admin, but shop/web, which editors can change",
   );
-  expect(warnings).toContain("service/panel also leads to twin");
+  await applied(node, [...admin, ...web(1)]);
+});
+
+test("an operator's new Service cannot select both an operator-only workload and an editor's", async () => {
+  await applied(editor, [deployment("twin").replaceAll("app: twin", "app: admin")]);
+  expect(await refusalOf(admin)).toContain("the name panel leads to shop/admin, but shop/twin");
 });

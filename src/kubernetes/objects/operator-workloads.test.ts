@@ -222,10 +222,11 @@ describe.if(isLong)("indirect changes", () => {
       service("admin", "none"),
       deployment("web").replaceAll("app: web", "app: admin"),
     );
-    expect((await attempt(node, "apply", admin())).errors).toContain("an editor wrote service/admin");
+    await node.muster("access add ann --role editor -n shop");
+    expect((await attempt(node, "apply", admin())).errors).toContain("the document shop/Service.admin");
     await run(node, "delete", service("admin", "none"));
     const { code, errors } = await attempt(node, "apply", admin(), service("admin", "admin"));
-    expect([code, errors]).toEqual([0, expect.stringContaining("service/admin also leads to web")]);
+    expect([code, errors]).toEqual([1, expect.stringContaining("shop/web, which editors can change")]);
   });
 
   test("an editor's values reach no earlier version with host access", async () => {

@@ -3,9 +3,8 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { portsOf } from "../../model/deployment/template.ts";
 import { aliasNamesOf, targetOf } from "../../model/network/reach.ts";
 import { specProblem } from "../../model/permissions/confinement.ts";
-import { earlierHolders, formatHolder } from "../../model/permissions/earlier-holders.ts";
-import { isWorkload } from "../resources.ts";
-import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { earlierHolderProblem, editorOf } from "../../model/permissions/earlier-holders.ts";
+import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import { formatKey, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
 import type { DeploymentChange } from "./deployment-change.ts";
 import { documentKeyOf, specOf } from "./records.ts";
@@ -60,54 +59,23 @@ export function divertedNameErrors(
   });
 }
 
-/** Reports the new names of a workload with host access that already lead to something that editors control. */
-export function takenNameDiagnostics(
-  { key, spec, before }: DeploymentChange,
-  planned: readonly Pick<DeploymentChange, "spec">[],
-  { deployments, documents }: NamespaceSnapshot,
-): readonly Diagnostic[] {
-  if (specProblem(spec) === undefined) return [];
-  const isTaken =
-    documents.get(`Service.${key.name}`)?.byEditor === true && !aliasNamesOf(spec).includes(key.name);
-  if (before === undefined && isTaken) {
-    const message = `needs an operator, but an editor wrote service/${key.name}, which would get its connections; delete that Service`;
-    return [{ severity: "error", object: key, path: [], message }];
-  }
-  const added = aliasNamesOf(spec).filter((alias) => !aliasNamesOf(before?.spec ?? {}).includes(alias));
-  // A workload does not record its writer, so the operator may intend this.
-  return [...deployments.values()].flatMap(({ name, spec: held }): readonly Diagnostic[] => {
-    const other = planned.find((one) => one.spec.name === name)?.spec ?? held;
-    const alias = added.find((one) => aliasNamesOf(other).includes(one));
-    const message = `has host access, but service/${alias} also leads to ${name}, which editors can change; unless you intend that, narrow the selector`;
-    return alias === undefined || specProblem(other)
-      ? []
-      : [{ severity: "warning", object: key, path: [], message }];
-  });
-}
-
-/** Warns of the hosts, volumes and other names that editors hold. `takenNameDiagnostics` covers shared Services. */
-export function earlierHolderWarnings(
-  { key, spec, before }: DeploymentChange,
-  planned: readonly Pick<DeploymentChange, "spec">[],
-  written: readonly KubernetesObject[],
-  { deployments, documents }: NamespaceSnapshot,
-): readonly Diagnostic[] {
-  if (specProblem(spec) === undefined) return [];
-  const others = deployments
-    .values()
-    .filter(({ name }) => !written.some((one) => isWorkload(one) && one.metadata.name === name))
-    .map((view) => ({
-      ...view,
-      spec: planned.find((one) => one.spec.name === view.name)?.spec ?? view.spec,
-    }));
-  return earlierHolders(spec, before?.spec, others, documents.values())
-    .filter(({ kind, value }) => kind !== "name" || !aliasNamesOf(spec).includes(value))
-    .map((holder) => ({
-      severity: "warning",
-      object: key,
-      path: [],
-      message: `has host access: ${formatHolder(holder)}`,
-    }));
+/**
+ * Throws if an operator's change gives a workload with host access a name, host or volume together with a stored
+ * workload that editors can change. The agent checks each deployment alone, and so misses what both gain at once.
+ */
+export async function refuseSharedAdditions(
+  client: MusterClient,
+  { spec, before }: DeploymentChange,
+  changes: readonly DeploymentChange[],
+  { namespace, deployments }: NamespaceSnapshot,
+): Promise<void> {
+  const views = changes.flatMap((one) =>
+    one.isWritten || one.before === undefined ? [] : { ...one.before, spec: one.spec },
+  );
+  const problem =
+    specProblem(spec) && earlierHolderProblem(spec, before?.spec, { views, documents: [] }, () => true);
+  const specs = [...deployments.values()].map((one) => one.spec);
+  if (problem && editorOf(namespace, (await client.access()).access, specs)) throw new ProblemError(problem);
 }
 
 /** Warns that the pods of a headless Service all stay listed, although only some of them have a new target port. */

@@ -1,50 +1,80 @@
 /** Finds the deployments and documents of editors that already hold what an operator-only deployment adds. */
 import { deploymentName, type DeploymentSpec } from "../deployment/spec.ts";
+import { wildcardOver } from "../ingress/owners.ts";
+import { aliasNamesOf } from "../network/reach.ts";
+import type { Problem } from "../problems/problem.ts";
 import { formatDocument, type DocumentView } from "../storage/document.ts";
 import type { DeploymentView } from "../views.ts";
-import { additionsOf, additionsOfDocument, withPendingUse } from "./additions.ts";
+import { additionsOf, additionsOfDocument, hostsOf, withPendingUse, type Additions } from "./additions.ts";
+import { hasRoleIn, systemNamespace, type Caller } from "./caller.ts";
 import { specProblem, viewProblem } from "./confinement.ts";
-import { formatOverlap, newOverlapsWith, type Overlap } from "./overlaps.ts";
+import { formatOverlap, newOverlapsWith, overlapsOf, podApiNames, type Overlap } from "./overlaps.ts";
 
-export interface Holder extends Overlap {
-  /** The name of the deployment or document, for a message. */
-  readonly holder: string;
+/** Returns the name of an editor of the namespace: a user, a token, or a program with `api: namespace`. */
+export function editorOf(
+  namespace: string,
+  grants: readonly Caller[],
+  specs: readonly DeploymentSpec[] = [],
+): string | undefined {
+  const grant = grants.find((one) => one.role === "editor" && hasRoleIn(one, "editor", namespace));
+  const program = specs.find((one) => one.namespace === namespace && one.template.api === "namespace");
+  return grant?.name ?? (program && deploymentName(program));
 }
 
-/** Leaves out the deployments that `spec` names itself, in `allow`, `after` or `auth`. */
-export function earlierHolders(
+/**
+ * Returns the refusal of the operator-only `spec` if it adds an overlap with a deployment or document that an editor
+ * can change. Leaves out the deployments that `spec` names itself: in `allow`, `after` or `auth`, or as a repository.
+ */
+export function earlierHolderProblem(
   spec: DeploymentSpec,
   before: DeploymentSpec | undefined,
-  views: Iterable<DeploymentView>,
-  documents: Iterable<DocumentView>,
-): readonly Holder[] {
-  if (specProblem(spec) === undefined) return [];
+  others: { readonly views: readonly DeploymentView[]; readonly documents: readonly DocumentView[] },
+  hasEditor: (namespace: string) => boolean,
+): Problem | undefined {
+  // The checks of Kubernetes objects decide whether an editor's Service may select the workload itself.
+  const services = spec.template.document === undefined ? [] : aliasNamesOf(spec);
   const held = [
-    ...[...views]
-      .filter(
-        (view) =>
-          view.status === "active" && viewProblem(view) === undefined && view.spec.holder === undefined,
-      )
+    ...others.views
+      .filter((view) => view.status === "active" && !viewProblem(view) && view.spec.holder === undefined)
       .map((view) => ({ holder: deploymentName(view), all: additionsOf(withPendingUse(view), undefined) })),
-    ...[...documents]
-      .filter(({ byEditor, alias }) => byEditor === true && alias !== undefined)
+    ...others.documents
+      .filter(({ byEditor, alias }) => byEditor === true && alias !== undefined && !services.includes(alias))
       .map((document) => ({ holder: formatDocument(document), all: additionsOfDocument(document) })),
   ];
-  const owned = before && specProblem(before) ? before : undefined;
-  return held.flatMap(({ holder, all }) =>
-    newOverlapsWith(all, spec, owned)
-      .filter(({ kind }) => kind !== "caller" && kind !== "dependency" && kind !== "verifier")
-      .map((overlap) => ({ ...overlap, holder })),
+  const owned = before && specProblem(before) && before;
+  for (const { holder, all } of held) {
+    const overlap = newOverlapsWith(asNeighbour(all, spec), spec, owned).find(
+      (one) => !isNamed(one) && (podApiNames.includes(one.value) || hasEditor(all.namespace)),
+    );
+    if (overlap !== undefined)
+      return {
+        code: "forbidden",
+        message: `${formatOverlap(overlap)}, but ${holder}, which editors can change, already ${overlap.kind === "volume" ? "writes" : "has"} it`,
+        next: `remove that alias, host or mount from ${holder}; to share it on purpose, apply both with one muster apply, or add it back afterwards as an operator`,
+      };
+  }
+  return undefined;
+}
+
+/** Returns the names of those deployments of an operator's apply with which `spec` overlaps on purpose. */
+export function sharersOf(spec: DeploymentSpec, applied: readonly DeploymentSpec[]): readonly string[] {
+  if (specProblem(spec) === undefined) return [];
+  return applied
+    .filter((other) => overlapsOf(asNeighbour(additionsOf(other, undefined), spec), spec).length > 0)
+    .map(deploymentName);
+}
+
+function isNamed({ kind, value }: Overlap): boolean {
+  return (
+    ["caller", "dependency", "verifier"].includes(kind) || (kind === "repository" && !value.includes("."))
   );
 }
 
-export function formatHolder(overlap: Holder): string {
-  const { holder, kind } = overlap;
-  const remedy =
-    kind === "host"
-      ? "remove that entry"
-      : kind === "volume"
-        ? "make that mount read-only"
-        : "remove that name";
-  return `${formatOverlap(overlap)}, and ${holder}, which editors can change, already ${kind === "volume" ? "writes" : "has"} it; unless you intend that, ${remedy}`;
+/** Of another namespace's additions, keeps the hosts that the ingress would not give to `spec` (`priorityOf`). */
+function asNeighbour(held: Additions, spec: DeploymentSpec): Additions {
+  const { namespace, template } = spec;
+  if (held.namespace === namespace) return held;
+  const wanted = template.api !== undefined || namespace === systemNamespace ? [] : hostsOf(spec);
+  const hosts = held.hosts.filter((host) => wanted.some((own) => [own, wildcardOver(own)].includes(host)));
+  return { namespace, name: "", isNew: false, aliases: [], changedAliases: [], hosts, volumes: [] };
 }

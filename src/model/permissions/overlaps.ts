@@ -1,7 +1,7 @@
 /**
  * The rule that keeps editors away from the things by which an operator-only deployment is reached, is trusted or
  * finds its services. The agent refuses an editor's request that adds such an overlap. An operator may add one on
- * purpose, and gets a warning if the other deployment came first.
+ * purpose. earlier-holders.ts has the rule for an operator-only deployment that comes second.
  */
 import { deploymentName, type DeploymentSpec } from "../deployment/spec.ts";
 import { wildcardOver } from "../ingress/owners.ts";
@@ -103,12 +103,23 @@ function adviceFor({ kind }: Overlap): string {
     : `choose another name or other labels, ${applyOnce}`;
 }
 
+/** Returns the names, hosts and volumes of an operator-only deployment with which others can overlap. */
+export function exposedBy(owner: DeploymentSpec) {
+  return {
+    names: [owner.name, ...aliasNamesOf(owner), owner.template.subdomain ?? []].flat(),
+    lookups: lookupsOf(owner),
+    hosts: hostsOf(owner),
+    // A one-off run, such as a restore by the backup add-on, works on the data of other deployments.
+    volumes: owner.template.oneOff === undefined ? sharedVolumeNamesOf(owner) : [],
+  };
+}
+
 /** `owner` is an operator-only deployment. Names and volumes belong to a namespace, so only neighbours overlap. */
 export function overlapsOf(added: Additions, owner: DeploymentSpec): readonly Overlap[] {
   if (owner.namespace !== added.namespace || owner.name === added.name) return [];
   const names = [...(added.isNew ? [added.name] : []), ...added.aliases, ...added.changedAliases];
-  const ownNames = [owner.name, ...aliasNamesOf(owner), owner.template.subdomain ?? []].flat();
-  const { hosts: repositories, isOpen } = lookupsOf(owner);
+  const { names: ownNames, lookups, hosts: ownHosts, volumes: ownVolumes } = exposedBy(owner);
+  const { hosts: repositories, isOpen } = lookups;
   const local = (name: string): string => withoutNamespace(name, owner.namespace);
   const ifListed = (list: readonly string[]): readonly string[] =>
     added.isNew && list.includes(deploymentName(added)) ? [added.name] : [];
@@ -138,9 +149,6 @@ export function overlapsOf(added: Additions, owner: DeploymentSpec): readonly Ov
     ...ofKind("dependency", ifListed(Object.keys(owner.after ?? {}))),
     ...ofKind("outside-name", isOpen ? added.aliases.filter((name) => name.includes(".")) : []),
   ];
-  const ownHosts = added.hosts.length === 0 ? [] : hostsOf(owner);
-  // A one-off run, such as a restore by the backup add-on, works on the data of other deployments.
-  const ownVolumes = owner.template.oneOff === undefined ? sharedVolumeNamesOf(owner) : [];
   return [
     ...ofNames.filter(({ value }, at) => ofNames.findIndex((one) => one.value === value) === at),
     ...ofKind(

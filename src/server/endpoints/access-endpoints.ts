@@ -7,6 +7,7 @@ import { choice, expected } from "../../manifest/schemas/text-schemas.ts";
 import { selectorSchema } from "../requests/request-schemas.ts";
 import { flag, text, integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
+import { checkGrant } from "../permissions/operator-check.ts";
 import type { GrantRequest } from "../../model/permissions/access.ts";
 import { ProblemError, valueOf } from "../../model/problems/problem.ts";
 
@@ -41,8 +42,11 @@ export const accessEndpoints = [
       }),
     ),
     response: json("accessChange", { status: 201 }),
-    handle: async ({ api, caller, given, isGivenUp }) =>
-      valueOf(await api.access.add(explicitGrant(given), { by: caller.name, isGivenUp })),
+    async handle({ api, caller, given, isGivenUp }) {
+      const grant = explicitGrant(given);
+      await checkGrant(api, grant);
+      return valueOf(await api.access.add(grant, { by: caller.name, isGivenUp }));
+    },
   }),
   endpoint({
     method: "DELETE",

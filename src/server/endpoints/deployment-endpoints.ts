@@ -34,6 +34,8 @@ import {
 } from "../requests/request-schemas.ts";
 import { isUnchangedSpec } from "../requests/unchanged-spec.ts";
 import { freshnessCheck } from "../http/stale-reads.ts";
+import { checkOperatorRollback, checkOperatorSpec } from "../permissions/operator-check.ts";
+import { noRecheck } from "../permissions/recheck.ts";
 
 /** Escapes in JSON can double the size of a document. */
 const specBody = body(specSchema, {
@@ -49,6 +51,12 @@ const basis: HeaderDoc = {
   description:
     "One or more ETags from earlier reads. The request fails with changed (412) if the spec has changed since. With `*`, it fails if the deployment does not exist.",
 };
+const sharers: HeaderDoc = {
+  name: "Muster-Shares-With",
+  description:
+    "For an operator: the deployments, as `NAMESPACE/NAME` with commas, that may keep a name, host or volume of this operator-only deployment.",
+};
+const sharersIn = (headers: Headers) => headers.get(sharers.name)?.split(/, */);
 const resume: HeaderDoc = {
   name: "Last-Event-ID",
   description:
@@ -89,7 +97,7 @@ export const deploymentEndpoints = [
     needs: "change",
     summary: "Create or update a deployment",
     takes: specBody,
-    headers: [idempotent, createOnly, basis, pinsHeader, orderHeader, protocolHeader],
+    headers: [idempotent, createOnly, basis, pinsHeader, orderHeader, sharers, protocolHeader],
     response: json("write"),
     changesNoSpec: ({ api, given: spec, headers }) =>
       isUnchangedSpec(api.deployments, spec, { ...pinsOf(headers), ...orderIn(headers, spec) }),
@@ -104,7 +112,9 @@ export const deploymentEndpoints = [
         ...orderIn(headers, spec),
         ...(await basisOf(api, key, headers)),
       };
-      return valueOf(await api.deployments.declare(spec, options));
+      const recheck =
+        caller.role === "operator" ? await checkOperatorSpec(api, spec, sharersIn(headers)) : noRecheck;
+      return valueOf(await recheck(await api.deployments.declare(spec, options), options));
     },
   }),
   endpoint({
@@ -128,10 +138,12 @@ export const deploymentEndpoints = [
     needs: "change",
     summary: "Check a spec's permissions, agent versions, published ports and placement. Changes nothing",
     takes: specBody,
+    headers: [sharers],
     response: json("empty"),
-    async handle({ api, key, given: spec }) {
+    async handle({ api, caller, key, given: spec, headers }) {
       assertSameDeployment(spec, key);
       assertNotRedacted(spec);
+      if (caller.role === "operator") await checkOperatorSpec(api, spec, sharersIn(headers));
       return valueOf(await api.deployments.dryRun(spec));
     },
   }),
@@ -225,8 +237,12 @@ export const deploymentEndpoints = [
     headers: [idempotent],
     response: json("write"),
     changesNoSpec: ({ given }) => given.kind === "replace-replica",
-    handle: async ({ api, caller, key, given, headers, isGivenUp }) =>
-      valueOf(await api.deployments.steer(key, given, writeOptions({ caller, headers, isGivenUp }))),
+    async handle({ api, caller, key, given, headers, isGivenUp }) {
+      const options = writeOptions({ caller, headers, isGivenUp });
+      const isChecked = given.kind === "undo" && caller.role === "operator";
+      const recheck = isChecked ? await checkOperatorRollback(api, key, given.to) : noRecheck;
+      return valueOf(await recheck(await api.deployments.steer(key, given, options), options));
+    },
   }),
   endpoint({
     method: "POST",
@@ -235,7 +251,10 @@ export const deploymentEndpoints = [
     summary: "Check the permissions and published ports of a rollback. Changes nothing",
     takes: body(rollbackSchema),
     response: json("empty"),
-    handle: async ({ api, key, given }) => valueOf(await api.deployments.dryRunRollback(key, given.to)),
+    async handle({ api, caller, key, given: { to } }) {
+      if (caller.role === "operator") await checkOperatorRollback(api, key, to);
+      return valueOf(await api.deployments.dryRunRollback(key, to));
+    },
   }),
   endpoint({
     method: "POST",

@@ -30,8 +30,8 @@ export function deploymentsFor(node: NodeApi, caller: Caller): DeploymentsApi {
   });
   return {
     async declare(spec, options) {
-      await check.declaration(spec);
-      return written(api.declare(spec, confinedFor(spec, options)));
+      const recheck = await check.declaration(spec);
+      return recheck(await written(api.declare(spec, confinedFor(spec, options))), options);
     },
     async dryRun(spec) {
       await check.declaration(spec);
@@ -59,8 +59,10 @@ export function deploymentsFor(node: NodeApi, caller: Caller): DeploymentsApi {
     },
     steer: (key, change, options) =>
       guarded(key, async () => {
-        const to = change.kind === "undo" ? await check.rollback(key, change.to) : undefined;
-        return api.steer(key, to === undefined ? change : { kind: "undo", to }, { ...options, ...confined });
+        if (change.kind !== "undo") return api.steer(key, change, { ...options, ...confined });
+        const { to, recheck } = await check.rollback(key, change.to);
+        const undo = to === undefined ? change : { ...change, to };
+        return recheck(await api.steer(key, undo, { ...options, ...confined }), options);
       }),
     runs: (key, options) => withCallerErrors(caller, api.runs(key, options)),
     steerRun: (key, change, options) => written(api.steerRun(key, change, { ...options, ...confined })),

@@ -5,8 +5,9 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { isAllowed, type Caller } from "../../model/permissions/caller.ts";
 import { viewProblem } from "../../model/permissions/confinement.ts";
 import { documentChangeProblem } from "../../model/permissions/document-changes.ts";
-import type { Problem } from "../../model/problems/problem.ts";
-import type { DocumentKey } from "../../model/storage/document.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { valueOf, type Problem } from "../../model/problems/problem.ts";
+import type { DocumentKey, DocumentView } from "../../model/storage/document.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import { operatorsOnly } from "./caller-errors.ts";
 import { requirePermission } from "./forbidden-errors.ts";
@@ -18,15 +19,15 @@ export function documentsFor(node: NodeApi, caller: Caller): NodeApi["documents"
   const checked = async <T>(
     key: DocumentKey,
     alias: string | undefined,
-    write: () => Promise<Outcome<T, Problem>>,
+    write: (current?: DocumentView) => Promise<Outcome<T, Problem>>,
   ): Promise<Outcome<T, Problem>> => {
     const listed = await deployments.list(key.namespace, { complete: true });
     const mayBeOwned = listed.some((one) => !isKnown(one) || viewProblem(one) !== undefined);
-    const found = mayBeOwned ? await api.get(key) : undefined;
+    const found = mayBeOwned || alias !== undefined ? await api.get(key) : undefined;
     // A document that cannot be read counts as an operator's.
     const current = found?.ok === false ? (found.error.code === "not-found" ? undefined : key) : found?.value;
     const problem = documentChangeProblem(listed, key, current, alias);
-    return problem === undefined ? write() : refused(problem);
+    return problem === undefined ? write(current) : refused(problem);
   };
   return {
     async list(namespace, options) {
@@ -42,7 +43,21 @@ export function documentsFor(node: NodeApi, caller: Caller): NodeApi["documents"
       const keyed = (templateHash: unknown): unknown => shown({ templateHash }).templateHash;
       return ok({ ...shown(found.value), content: withoutEarlierStates(found.value.content, keyed) });
     },
-    put: (spec, options) => checked(spec, spec.alias, () => api.put({ ...spec, byEditor: true }, options)),
+    put: ({ alias, ...spec }, options) =>
+      checked(spec, alias, async (current) => {
+        const named = (name?: string) => ({
+          ...spec,
+          ...omitUndefined({ alias: name }),
+          byEditor: true as const,
+        });
+        const written = await api.put(named(alias), options);
+        if (!written.ok || alias === undefined || alias === current?.alias) return written;
+        // An operator may have taken the name meanwhile (recheck.ts).
+        const problem = documentChangeProblem(await deployments.list(spec.namespace), spec, undefined, alias);
+        if (problem === undefined) return written;
+        valueOf(await api.put(named(current?.alias), { requestId: Bun.randomUUIDv7() }));
+        return refused(problem);
+      }),
     delete: (key, options) => checked(key, undefined, () => api.delete(key, options)),
     saved: operatorsOnly(caller),
     ofVersions: (key, options) => api.ofVersions(key, options),

@@ -25,6 +25,7 @@ import type { NodeApi } from "../../node/node-api.ts";
 import { undoTargetOf } from "../../node/requests/admission/admission.ts";
 import { refusalFor, requirePermission } from "./forbidden-errors.ts";
 import { refuseHolderChange } from "./operator-volumes.ts";
+import { noRecheck, recheckOf, type Recheck } from "./recheck.ts";
 import { refuseNewWildcards } from "./wildcards.ts";
 
 /** Each asynchronous method throws a ProblemError if the caller may not make the change. */
@@ -37,27 +38,32 @@ export class SpecCheck {
     this.#caller = caller;
   }
 
-  async declaration(spec: DeploymentSpec): Promise<void> {
+  async declaration(spec: DeploymentSpec): Promise<Recheck> {
     const found = await this.#api.deployments.inspect(spec);
     // Without the active spec, everything counts as added.
     const before = found.ok && found.value.status === "active" ? found.value.spec : undefined;
     // The cohort refuses such a spec, and names the host access.
-    if ((specProblem(spec) ?? (before && specProblem(before))) !== undefined) return;
-    await this.#check(spec, templateUseOf(spec.template), before);
+    if ((specProblem(spec) ?? (before && specProblem(before))) !== undefined) return noRecheck;
+    const again = await this.#check(spec, templateUseOf(spec.template), before);
     if (this.#isVerifier(spec) && !(await this.#keepsVerifier(spec, before)))
       this.#refuse(this.verifierProblem(spec));
+    return recheckOf(this.#api.deployments, spec, found, again);
   }
 
   /** Returns the version that was checked. The write must name it, because the default may change meanwhile. */
-  async rollback(key: DeploymentKey, to: number | undefined): Promise<number | undefined> {
+  async rollback(
+    key: DeploymentKey,
+    to: number | undefined,
+  ): Promise<{ to: number | undefined; recheck: Recheck }> {
     const found = await this.#api.deployments.inspect(key);
     if (!found.ok && found.error.code !== "not-found") throw new ProblemError(found.error);
     const target = found.ok ? undoTargetOf(found.value, to) : undefined;
-    if (!found.ok || viewProblem(found.value) !== undefined) return to;
+    if (!found.ok || viewProblem(found.value) !== undefined) return { to, recheck: noRecheck };
     this.#refuse(this.verifierProblem(key));
     // A rollback restores only the template, and the view has the parts that concern other deployments.
-    if (target !== undefined) await this.#check(found.value.spec, target, found.value.spec);
-    return target?.version ?? to;
+    const again = target && (await this.#check(found.value.spec, target, found.value.spec));
+    const recheck = again ? recheckOf(this.#api.deployments, key, found, again) : noRecheck;
+    return { to: target?.version ?? to, recheck };
   }
 
   /** Returns an error if the deployment authenticates the visitors of an operator-only deployment. */
@@ -81,18 +87,27 @@ export class SpecCheck {
     }
   }
 
-  async #check(spec: DeploymentSpec, use: TemplateUse, before: DeploymentSpec | undefined): Promise<void> {
+  /** Returns the part of the check that an operator's concurrent write can invalidate. */
+  async #check(
+    spec: DeploymentSpec,
+    use: TemplateUse,
+    before: DeploymentSpec | undefined,
+  ): Promise<() => Promise<void>> {
     this.#refuseForeignReferences(spec, before);
     await refuseNewWildcards(this.#api.quotas, spec, before);
-    await this.#refuseForeignHosts(spec, before);
     const added = additionsOf(spec, before, use);
     const isNewRun = use.oneOffSource !== (before && templateUseOf(before.template).oneOffSource);
     const inherited = isNewRun ? await this.#volumesOfSource(spec.namespace, use.oneOffSource) : [];
-    await this.#refuseOverlaps({
-      ...added,
-      volumes: added.volumes.filter((one) => !inherited.includes(one)),
-    });
+    const refuseTaken = async (): Promise<void> => {
+      await this.#refuseForeignHosts(spec, before);
+      await this.#refuseOverlaps({
+        ...added,
+        volumes: added.volumes.filter((one) => !inherited.includes(one)),
+      });
+    };
+    await refuseTaken();
     await refuseHolderChange(this.#api.deployments, spec, before);
+    return refuseTaken;
   }
 
   /** Checks the source of a one-off run. Returns the shared volumes that the source writes, as the run may too. */
@@ -136,7 +151,7 @@ export class SpecCheck {
     // A second deployment gains nothing from a host that its namespace already has.
     const own = (await this.#api.deployments.list(spec.namespace))
       .filter(isKnown)
-      .flatMap((view) => (view.status === "active" ? hostsOf(view.spec) : []));
+      .flatMap((view) => (view.status === "active" && view.name !== spec.name ? hostsOf(view.spec) : []));
     const taken = overlapping.find((host) => !own.includes(host));
     if (taken !== undefined)
       this.#refuse({

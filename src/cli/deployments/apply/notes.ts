@@ -30,7 +30,6 @@ export function formatNote(key: Key, note: Note): string {
     case "private-locks":
       return `under this runtime, other replicas do not see a replica's file locks in ${note.target}, so a database or log file with several writers can be corrupted: give each replica its own volume, or use runc`;
     case "exposure":
-    case "held-by-editor":
     case "stops-first":
     case "tied-down":
       return note.reason;

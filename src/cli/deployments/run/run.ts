@@ -1,5 +1,4 @@
 import { networkFor, portNotes, exposureNotes } from "../../../applying/deployments/notes/ports.ts";
-import { editorNotes } from "../../../applying/deployments/notes/editors.ts";
 import { surveyHosts } from "../../../applying/deployments/notes/ingress.ts";
 import { withImagePort } from "../../../applying/deployments/image-ports.ts";
 import { imageReader } from "../../../applying/deployments/image-reader.ts";
@@ -100,10 +99,8 @@ export function registerRun(program: Program, context: CliContext): void {
     const spec = await withVolumes(withPort, undefined);
     await refuseUnfinishedData(client, [spec]);
     for (const text of await ownVolumeNotes(client, spec)) await note(text);
-    const heldByEditors = await editorNotes(client, [spec], []);
     const response = await client.declare(spec, { createOnly: true });
     const notes = [
-      ...[...heldByEditors.values()].flat(),
       ...(await exposureNotes(client, [spec], []))(spec),
       ...portNotes(spec, await networkFor(client, [spec])),
       ...scrapeNotes(spec),

@@ -1,0 +1,38 @@
+/**
+ * No Raft log spans deployments, so concurrent requests can pass each other's checks. Each request therefore repeats
+ * its check after its write. Of two such requests, at least one sees the other, and is undone.
+ */
+import type { DeploymentKey, DeploymentsApi } from "../../api/deployments.ts";
+import type { WriteOptions, WriteResponse } from "../../api/writes.ts";
+import { byField } from "../../model/cohort/event.ts";
+import type { Outcome } from "../../model/outcome.ts";
+import { valueOf, type Problem } from "../../model/problems/problem.ts";
+
+type Written = Outcome<WriteResponse, Problem>;
+
+/** Follows a write. Returns its outcome, or undoes the write and throws if the check now fails. */
+export type Recheck = (written: Written, options: WriteOptions) => Promise<Written>;
+
+export const noRecheck: Recheck = async (written) => written;
+
+/** `found` is the deployment before the write. */
+export function recheckOf(
+  api: DeploymentsApi,
+  key: DeploymentKey,
+  found: Awaited<ReturnType<DeploymentsApi["inspect"]>>,
+  check: () => Promise<unknown>,
+): Recheck {
+  return async (written, { by }) => {
+    try {
+      if (written.ok && written.value.changed) await check();
+      return written;
+    } catch (error) {
+      const options = { requestId: Bun.randomUUIDv7(), ...byField(by) };
+      if (found.ok && found.value.status === "active")
+        valueOf(await api.declare(found.value.spec, { ...options, createOnly: false }));
+      // A deployment whose leader did not respond may have existed.
+      else if (found.ok || found.error.code === "not-found") valueOf(await api.delete(key, options));
+      throw error;
+    }
+  };
+}
