@@ -16,7 +16,7 @@ const names = `
   timer_gettime64 clock_nanosleep_time64 clock_getres_time64 clock_adjtime64 clock_gettime64 msgctl msgrcv
   msgsnd msgget shmdt shmat shmctl shmget semctl semget rseq io_pgetevents statx pkey_free pkey_alloc
   pkey_mprotect pwritev2 preadv2 copy_file_range mlock2 membarrier shutdown recvmsg recvfrom sendmsg sendto
-  getpeername getsockname setsockopt getsockopt accept4 listen connect bind socketpair execveat memfd_create
+  getpeername getsockname setsockopt getsockopt accept4 listen connect bind execveat memfd_create
   getrandom seccomp renameat2 sched_getattr sched_setattr process_vm_writev process_vm_readv sendmmsg syncfs
   clock_adjtime name_to_handle_at prlimit64 fanotify_mark recvmmsg rt_tgsigqueueinfo pwritev preadv
   inotify_init1 pipe2 dup3 epoll_create1 eventfd2 signalfd4 timerfd_gettime timerfd_settime fallocate eventfd

@@ -2,6 +2,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { waitFor } from "../../../../../test/wait-for.ts";
 import type { ContainerSpec } from "../../../../ports/container-runtime.ts";
 import { configText } from "../config/serialize.ts";
 import { AppArmor, type AppArmorOptions } from "./apparmor.ts";
@@ -51,6 +52,15 @@ test("the profile is loaded once, and again after it has been unloaded", async (
   writeFileSync(options.profiles, "docker-default (enforce)\n");
   expect(await appArmor.profileFor(spec, [])).toBe("muster-container");
   expect([loads(), warnings]).toEqual([2, [{ profile: "muster-container" }]]);
+});
+
+test("a new agent replaces a loaded profile before any container starts", async () => {
+  const options = kernel("on");
+  writeFileSync(options.profiles, "muster-container (enforce)\n");
+  const appArmor = new AppArmor({ log }, options);
+  await waitFor("the profile is replaced", () => loads() === 1);
+  expect(await appArmor.profileFor(spec, [])).toBe("muster-container");
+  expect([loads(), warnings]).toEqual([1, []]);
 });
 
 test("a restarted agent restores the profile once, and only for containers that use it", async () => {

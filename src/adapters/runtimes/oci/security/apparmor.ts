@@ -1,8 +1,9 @@
 /**
  * The AppArmor profile for containers, used if the kernel has AppArmor enabled, as on Debian and Ubuntu.
- * Capabilities and mounts already enforce the same rules. The profile is defense in depth, in case an OCI
+ * Capabilities and mounts already enforce its rules for files. These are defense in depth, in case an OCI
  * runtime bug leaves a kernel setting writable.
  */
+import { existsSync } from "node:fs";
 import { readIfExists } from "../../../../linux/files.ts";
 import { runProgram } from "../../../../linux/run-program.ts";
 import { isWithin } from "../../../../model/container/tree-path.ts";
@@ -11,11 +12,19 @@ import type { Logger } from "../../../../ports/logger.ts";
 
 const profileName = "muster-container";
 
+/** Without an ABI, AppArmor 3 and later may drop the network rules. Earlier versions lack the file. */
+const abi = (): string => (existsSync("/etc/apparmor.d/abi/3.0") ? "abi <abi/3.0>," : "");
+/** The families that seccomp.ts refuses, except the unnamed AF_DECnet. A 32-bit socketcall(2) bypasses that filter. */
+const deniedFamilies = "alg vsock ax25 ipx appletalk netrom rose econet atmsvc irda wanpipe isdn caif".split(
+  " ",
+);
+
 /**
  * The profile's text. Mounting is denied, because the profile has no `mount` rule. The denied paths are
  * masked or read-only in a container anyway.
  */
-const profileText = (name: string): string => `profile ${name} flags=(attach_disconnected,mediate_deleted) {
+const profileText = (name: string): string => `${abi()}
+profile ${name} flags=(attach_disconnected,mediate_deleted) {
   file,
   capability,
   network,
@@ -27,7 +36,10 @@ const profileText = (name: string): string => `profile ${name} flags=(attach_dis
 
   deny /proc/{kcore,kmem,mem,sysrq-trigger} rwklx,
   deny /proc/{acpi,bus,fs,irq,scsi,sys}/** wklx,
+  deny /proc/[^0-9]** w,
   deny /sys/** wklx,
+  deny /sys/{firmware,devices/virtual/powercap,kernel/security}/** r,
+  ${deniedFamilies.map((family) => `deny network ${family},`).join(" ")}
 }
 `;
 
@@ -52,9 +64,7 @@ export class AppArmor {
   readonly #log: Pick<Logger, "warn">;
   readonly #options: AppArmorOptions;
   readonly #isOn: boolean;
-  /**
-   * The result of loading the profile. The first load replaces any profile left by another Muster release.
-   */
+  /** The result of loading the profile. */
   #loading: Promise<boolean> | undefined;
   #isReloading = false;
 
@@ -62,6 +72,12 @@ export class AppArmor {
     this.#log = log;
     this.#options = options;
     this.#isOn = readIfExists(options.enabled)?.startsWith("Y") === true;
+    try {
+      // Another release may have loaded the profile. A replacement also applies to the running containers.
+      if (this.#isOn && this.#isLoaded()) this.#loading = this.#load();
+    } catch {
+      // A process that may not list the profiles cannot load one either, which `profileFor` reports.
+    }
   }
 
   /** Returns the profile name for a container, or undefined if none applies or it cannot be loaded. */

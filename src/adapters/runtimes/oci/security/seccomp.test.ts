@@ -22,7 +22,7 @@ function verdictOf(
   const { syscalls, defaultErrnoRet } = defined(seccompFilter(processor, capabilities), "a filter");
   const matches = ({ op, value, valueTwo }: NonNullable<SeccompRule["args"]>[number]): boolean => {
     if (op === "SCMP_CMP_MASKED_EQ") return (argument & value) === valueTwo;
-    return op === "SCMP_CMP_LT" ? argument < value : argument === value;
+    return argument === value;
   };
   const rules = syscalls.filter(({ names, args = [] }) => names.includes(name) && args.every(matches));
   expect(rules.length, `rules for ${name}`).toBeLessThan(2);
@@ -54,7 +54,12 @@ test("a capability allows only its own system calls", () => {
 test("socket, personality and clone are allowed only with harmless arguments", () => {
   const allowedOf = (name: string, values: readonly number[]): readonly number[] =>
     values.filter((value) => verdictOf(name, [], value) === "allowed");
-  expect(allowedOf("socket", [2, 10, 38, 39, 40, 44, 2 ** 32 + 40])).toEqual([2, 10, 39, 44]);
+  const families = [...Array(64).keys(), 2 ** 32 + 40];
+  expect(allowedOf("socket", families)).toEqual([
+    0, 1, 2, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 21, 22, 24, 26, 27, 28, 29, 30, 31, 32, 33, 35, 36, 39, 41,
+    42, 43, 44, 45,
+  ]);
+  expect(allowedOf("socketpair", families)).toEqual([1, 30]);
   expect(allowedOf("personality", [0, 8, 0x4_0000, 0x20_0000, 0xffff_ffff])).toEqual([0, 8, 0xffff_ffff]);
   expect(allowedOf("clone", [0x11, 0x1000_0011, 0x4000_0011])).toEqual([0x11]);
   expect(verdictOf("clone", ["CAP_SYS_ADMIN"], 0x1000_0011)).toBe("allowed");

@@ -80,13 +80,14 @@ const processors: Readonly<
 };
 
 /**
- * socket(2) is allowed for all address families except AF_ALG (38), the kernel's crypto API, and AF_VSOCK
- * (40), which bypasses namespaces. Families above 40 are listed individually. A "greater than 40" rule could
- * be bypassed by passing 40 with a high bit set: seccomp compares all 64 bits, but the kernel uses only the
- * low 32.
+ * socket(2) is allowed for the address families up to 45, except obsolete ones such as AF_IPX, the kernel's crypto
+ * API AF_ALG (38), and AF_VSOCK (40), which bypasses namespaces. Each family has a rule, because "not 40" could be
+ * bypassed with a high bit: seccomp compares all 64 bits, but the kernel uses only the low 32.
  */
-const firstRefusedFamily = 38;
-const laterFamilies = [39, 41, 42, 43, 44, 45];
+const refusedFamilies = new Set([3, 4, 5, 6, 11, 12, 19, 20, 23, 25, 34, 37, 38, 40]);
+const families = [...Array(46).keys()].filter((family) => !refusedFamilies.has(family));
+/** socketpair(2): AF_UNIX and AF_TIPC. Other families have no pairs, but would still load their module. */
+const pairFamilies = [1, 30];
 /** personality(2): PER_LINUX and PER_LINUX32, each also with UNAME26, and the value that only queries. */
 const personalities = [0, 0x8, 0x2_0000, 0x2_0008, 0xffff_ffff];
 /** clone(2): CLONE_NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID and NEWNET. */
@@ -128,9 +129,9 @@ export function seccompFilter(
     defaultErrnoRet: notImplemented,
     architectures: processor.architectures,
     syscalls: [
-      allowedIf("socket", "SCMP_CMP_LT", firstRefusedFamily),
-      ...laterFamilies.map((family) => allowedIf("socket", "SCMP_CMP_EQ", family)),
-      ...personalities.map((value) => allowedIf("personality", "SCMP_CMP_EQ", value)),
+      ...allowedFor("socket", families),
+      ...allowedFor("socketpair", pairFamilies),
+      ...allowedFor("personality", personalities),
       ...cloneRules(capabilities),
       { names: [...ordinaryCalls, ...processor.calls, ...gated(true)], action: allow },
       { names: [...refused, ...gated(false)], action: refuse, errnoRet: notPermitted },
@@ -158,6 +159,10 @@ function cloneRules(capabilities: readonly string[]): readonly SeccompRule[] {
   ];
 }
 
-function allowedIf(name: string, op: string, value: number): SeccompRule {
-  return { names: [name], action: allow, args: [{ index: 0, op, value }] };
+function allowedFor(name: string, firstArguments: readonly number[]): readonly SeccompRule[] {
+  return firstArguments.map((value) => ({
+    names: [name],
+    action: allow,
+    args: [{ index: 0, op: "SCMP_CMP_EQ", value }],
+  }));
 }
