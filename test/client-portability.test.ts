@@ -41,7 +41,7 @@ const allowed: Readonly<Record<string, RegExp>> = {
   "src/model/availability/placement-risks.ts": /^\//,
   "src/model/container/system-paths.ts": /^\//,
   // Files that may be absent.
-  "src/cli/replicas/safe-path.ts": /\/fd\/\$\{fd\}$/,
+  "src/cli/replicas/safe-path.ts": /\/fd$/,
   "src/cli/machine/self-command.ts": /\/exe$/,
   "src/cli/machine/nodes/upgrade/upgrade-nodes.ts": /\/boot_id$/,
   "src/client/ssh/private-directory.ts": /\/children$/,

@@ -4,7 +4,15 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
-import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import {
+  appendFileSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { linuxCommands } from "../../src/cli/linux-commands.ts";
 import { allPids, argumentsOf } from "../../src/lab/processes.ts";
@@ -79,6 +87,26 @@ describe.skipIf(!isReady)("a client without /proc and GNU tools", () => {
     await Bun.write(local("back/@files/@types/a"), "old");
     await muster("cp", "web:/tmp/@files", local("back"));
     expect(await differences("@files", "back/@files")).toBe("");
+  });
+
+  test("cp refuses a target that another user could replace, before it writes anything", async () => {
+    const [parent, target] = [local("shared"), local("shared/target")];
+    mkdirSync(target, { recursive: true });
+    const copy = () => laptop.run("--host", "ssh://root@n1", "-n", "shop", "cp", "web:/tmp/@files", target);
+    for (const path of [parent, target])
+      for (const [owner, mode] of [
+        [0, 0o775],
+        [0, 0o757],
+        [65_534, 0o1755],
+      ] as const) {
+        chownSync(path, owner, 0);
+        await mustRun(["chmod", mode.toString(8), path]);
+        expect((await copy()).errors).toContain(`another user may write to ${path},`);
+        expect(readdirSync(target)).toEqual([]);
+        chownSync(path, 0, 0);
+        await mustRun(["chmod", "1777", path]);
+      }
+    expect(await copy()).toMatchObject({ code: 0 });
   });
 
   test("doctor checks the remote machine, and the commands that need Linux print their help", async () => {

@@ -1,14 +1,5 @@
 /** The local side of a copy: runs the system's tar, and moves the unpacked files into place. */
-import {
-  existsSync,
-  lstatSync,
-  mkdtempSync,
-  readdirSync,
-  renameSync,
-  rmSync,
-  statSync,
-  unlinkSync,
-} from "node:fs";
+import { existsSync, lstatSync, readdirSync, renameSync, rmSync, statSync, unlinkSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { streamOf } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
@@ -17,8 +8,8 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { packWithTar, TarFailure, unpackWithTar } from "../archives/system-tar.ts";
 import { sanitize, type SanitizeReport } from "./sanitize-archive.ts";
 import {
+  createStaging,
   enter,
-  holdDirectory,
   inDirectory,
   pinDirectory,
   resolveParentLinks,
@@ -81,8 +72,7 @@ export async function unpackLocal(
   const report: SanitizeReport = { skipped: [], setIdCleared: [] };
   const counted = { bytes: 0 };
   const directory = pinDirectory(parent);
-  const stagingName = inDirectory(directory, () => mkdtempSync(stagingPrefix));
-  using held = inDirectory(directory, () => holdDirectory(stagingName));
+  using held = inDirectory(directory, () => createStaging(stagingPrefix));
   const staging = held.path;
   try {
     await unpackWithTar(sanitize(count(archive, counted), report), staging, "files").catch(
@@ -105,7 +95,7 @@ export async function unpackLocal(
       });
   } finally {
     // `join` would remove the `..`, which the kernel must resolve.
-    rmSync(`${staging}/../${stagingName}`, { recursive: true, force: true });
+    rmSync(`${staging}/../${held.name}`, { recursive: true, force: true });
   }
   return { ...report, ...counted };
 }
@@ -151,14 +141,16 @@ function merge(from: Buffer, shown: string, here: Directory): void {
 }
 
 function copyIntoPlace(from: Buffer, name: Buffer): void {
-  const near = mkdtempSync(stagingPrefix);
+  using near = createStaging(stagingPrefix);
   try {
     // With `.`, the child inherits the working directory itself instead of resolving its path again.
-    const { success, stderr } = Bun.spawnSync(["cp", "-a", from.toString(), `${near}/copy`], { cwd: "." });
+    const { success, stderr } = Bun.spawnSync(["cp", "-a", from.toString(), `${near.path}/copy`], {
+      cwd: ".",
+    });
     if (!success) throw failure(stderr.toString().trim());
-    renameSync(`${near}/copy`, name);
+    renameSync(`${near.path}/copy`, name);
   } finally {
-    rmSync(near, { recursive: true, force: true });
+    rmSync(near.name, { recursive: true, force: true });
   }
 }
 

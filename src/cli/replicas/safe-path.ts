@@ -125,20 +125,35 @@ function enterThroughLink(path: Buffer): void {
   }
 }
 
-export interface HeldDirectory extends Disposable {
+export interface Staging extends Disposable {
+  readonly name: string;
   /** Also valid in child processes. */
   readonly path: string;
 }
 
 /**
- * Opens the directory `name` of the working directory. On Linux, the result's path stays bound to that directory, even
- * if another user replaces it or a parent with a symlink. Without /proc, the path is an ordinary one.
+ * Creates a temporary directory in the working directory. Its path stays bound to it through /proc, even if another
+ * user replaces it or a parent with a symlink. Without /proc, throws CommandFailure if another user could do that.
  */
-export function holdDirectory(name: string): HeldDirectory {
+export function createStaging(prefix: string): Staging {
+  const descriptors = `/proc/${process.pid}/fd`;
+  const canBind = existsSync(descriptors);
+  if (!canBind) requirePrivate(process.cwd());
+  const name = mkdtempSync(prefix);
   const fd = openSync(name, constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW);
-  const bound = `/proc/${process.pid}/fd/${fd}`;
-  return {
-    path: existsSync(bound) ? bound : join(process.cwd(), name),
-    [Symbol.dispose]: () => closeSync(fd),
-  };
+  const path = canBind ? `${descriptors}/${fd}` : join(process.cwd(), name);
+  return { name, path, [Symbol.dispose]: () => closeSync(fd) };
+}
+
+function requirePrivate(directory: string): void {
+  const { uid, mode } = lstatSync(directory);
+  // In a sticky directory such as /tmp, other users cannot rename our entries.
+  const isShared = (mode & 0o022) !== 0 && (mode & 0o1000) === 0;
+  if (isShared || (uid !== 0 && uid !== process.geteuid?.()))
+    throw new CommandFailure({
+      code: "conflict",
+      message: `another user may write to ${sanitize(directory)}, and could redirect the copy with a symlink`,
+      next: "copy into a directory that only you can write to, or use - as the target to get a tar archive",
+    });
+  if (directory !== "/") requirePrivate(dirname(directory));
 }

@@ -1,7 +1,15 @@
 /** Tests `volume import` and `volume export` in a simulated fleet. Each test has its own namespace. */
 import { afterAll, expect, test } from "bun:test";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, join } from "node:path";
 import { userAt } from "../../../../test/callers.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { archiveOf, chunksOf, entry } from "../../../../test/tar-entries.ts";
@@ -9,6 +17,8 @@ import { waitFor } from "../../../../test/wait-for.ts";
 import { streamOf } from "../../../client/bounded-input.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import type { CliContext } from "../../terminal/console.ts";
+import { findTarget } from "./archive-target.ts";
+import { exportToFolder } from "./export-archive.ts";
 import { importArchives, type ImportSource } from "./import-archives.ts";
 
 const node = await createMemoryNode({ nodes: 3 });
@@ -38,7 +48,7 @@ function commandsIn(namespace: string, user: Pick<typeof node, "muster"> = node)
   };
 }
 
-function importAll(sources: readonly ImportSource[]): Promise<void> {
+function newInvocation() {
   const write = async (): Promise<void> => {};
   const console = {
     write,
@@ -51,8 +61,11 @@ function importAll(sources: readonly ImportSource[]): Promise<void> {
     env: {},
     exitCode: 0,
   };
-  return importArchives({ client, context, flags: { timeout: 60_000 } }, sources);
+  return { client, context, flags: { timeout: 60_000 } };
 }
+
+const importAll = (sources: readonly ImportSource[]): Promise<void> =>
+  importArchives(newInvocation(), sources);
 
 function sourceOf(namespace: string, volume: string, archive = tarOf(volume)): ImportSource {
   return {
@@ -232,4 +245,16 @@ test("an export refuses a folder with files, and leaves nothing after a failure"
   expect(readdirSync(join(path, ".."))).toEqual([]);
   expect(await exitsWith(1, `volume export volume:db ${node.directory}`)).toContain("not an empty folder");
   expect(await exitsWith(2, `volume export volume:db ${path}.tar.gz`)).toContain("| gzip");
+});
+
+test("an export does not write through a symlink that replaces its temporary folder", async () => {
+  await importAll([sourceOf("swapped", "db")]);
+  const source = await findTarget(client, [{ data: { namespace: "swapped", volume: "db" } }]);
+  const [parent, outside] = [dirname(newPath()), dirname(newPath())];
+  const exported = exportToFolder(newInvocation(), source, join(parent, "data"));
+  const staging = join(parent, readdirSync(parent).join());
+  renameSync(staging, join(parent, "moved"));
+  symlinkSync(outside, staging);
+  await exported;
+  expect([readdirSync(outside), readdirSync(join(parent, "moved"))]).toEqual([[], ["rows"]]);
 });

@@ -1,5 +1,5 @@
 /** Exports one volume of a snapshot to a local folder, or to standard output as a tar archive. */
-import { accessSync, constants, mkdtempSync, readdirSync, realpathSync, renameSync, statSync } from "node:fs";
+import { accessSync, constants, readdirSync, realpathSync, renameSync, statSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { CommandFailure } from "../../../client/failures.ts";
 import { snapshotKeyOf } from "../../../client/snapshots-client.ts";
@@ -9,6 +9,7 @@ import { shortList } from "../../../model/short-list.ts";
 import { defaultPauseLimitMs, type DataRef, type SnapshotView } from "../../../model/storage/snapshot.ts";
 import { TarFailure, unpackWithTar } from "../../archives/system-tar.ts";
 import { formatSize } from "../../images/image-format.ts";
+import { createStaging, inDirectory, pinDirectory } from "../../replicas/safe-path.ts";
 import { withSteps } from "../../terminal/progress-line.ts";
 import { printNotes, runOperation, type Invocation } from "../snapshots/progress.ts";
 import { findTarget, formatTarget, type ArchiveTarget } from "./archive-target.ts";
@@ -45,20 +46,21 @@ export async function exportToFolder(
   const folder = checkFolder(path);
   const source = "data" in from ? from : await findTarget(invocation.client, [{ data: from }]);
   const isRoot = process.getuid?.() === 0;
-  const staging = mkdtempSync(join(dirname(folder), `.${basename(folder).slice(0, 50)}.partial-`));
+  const parent = pinDirectory(`${dirname(folder)}/`);
+  using staging = inDirectory(parent, () => createStaging(`.${basename(folder).slice(0, 50)}.partial-`));
   try {
     const exported = await download(invocation, source, isRoot, (archive) =>
-      unpackInto(archive, staging, path),
+      unpackInto(archive, staging.path, path),
     );
     // Only Linux can sync a single file system.
     await programOutput(["sync", "-f", dirname(folder)]).catch(() => programOutput(["sync"]));
-    renameSync(staging, folder);
+    inDirectory(parent, () => renameSync(staging.name, basename(folder)));
     const note = `the files in ${path} belong to you, because only root can keep their owners; a tar archive keeps them, with - as the path`;
     await printNotes(invocation.context, invocation.flags, isRoot ? [] : [note]);
     return exported;
   } catch (error) {
-    await runProgram(["chmod", "-R", "u+rwX", staging]);
-    await runProgram(["rm", "-rf", "--", staging]);
+    await runProgram(["chmod", "-R", "u+rwX", `${staging.path}/`]);
+    await runProgram(["rm", "-rf", "--", join(dirname(folder), staging.name)]);
     throw error;
   }
 }
