@@ -17,6 +17,15 @@ export interface Resource {
 
 type Row = readonly [apiVersion: string, kind: string, plural: string, storage: Storage, ...short: string[]];
 
+/** Other gateways' access policies, which only close routes. kubectl sends no kind that the server does not list. */
+const policyRows: readonly Row[] = [
+  ["gateway.envoyproxy.io/v1alpha1", "SecurityPolicy", "securitypolicies", "document"],
+  ["gateway.kgateway.dev/v1alpha1", "TrafficPolicy", "trafficpolicies", "document"],
+  ["kuadrant.io/v1", "AuthPolicy", "authpolicies", "document"],
+  ["security.istio.io/v1", "AuthorizationPolicy", "authorizationpolicies", "document"],
+];
+export const policyKinds = policyRows.map(([, kind]) => kind);
+
 const namespacedRows: readonly Row[] = [
   ["v1", "Pod", "pods", "deployment", "po"],
   ["v1", "ReplicationController", "replicationcontrollers", "deployment", "rc"],
@@ -47,6 +56,7 @@ const namespacedRows: readonly Row[] = [
   ["coordination.k8s.io/v1", "Lease", "leases", "document"],
   ["discovery.k8s.io/v1", "EndpointSlice", "endpointslices", "computed"],
   ["events.k8s.io/v1", "Event", "events", "computed", "ev"],
+  ...policyRows,
 ];
 
 const clusterRows: readonly Row[] = [

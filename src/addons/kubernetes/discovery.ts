@@ -1,7 +1,7 @@
 /** The responses that are the same for every caller: version, health, discovery and OpenAPI. */
 import type { APIGroup, APIResource } from "kubernetes-types/meta/v1";
 import { isWorkload, resources, type Resource } from "../../kubernetes/resources.ts";
-import { gatewayBetaVersion, gatewayVersion } from "../../kubernetes/schema/gateway-types.ts";
+import { gatewayVersion } from "../../kubernetes/schema/gateway-types.ts";
 import { extraResources } from "./reading/extra-resources.ts";
 
 const computed = { storage: "computed", namespaced: false, shortNames: [] } as const;
@@ -23,8 +23,8 @@ export const reviews: readonly Resource[] = [
 ];
 
 const betaResources = resources
-  .filter(({ apiVersion }) => apiVersion === gatewayVersion)
-  .map((resource) => ({ ...resource, apiVersion: gatewayBetaVersion }));
+  .filter(({ apiVersion }) => apiVersion === gatewayVersion || apiVersion === "security.istio.io/v1")
+  .map((resource) => ({ ...resource, apiVersion: `${resource.apiVersion}beta1` }));
 
 export const servedResources: readonly Resource[] = [
   ...resources,

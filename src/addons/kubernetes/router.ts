@@ -13,6 +13,7 @@ import { servePodStream } from "./streams/pod-streams.ts";
 import { refusalOf } from "./writing/computed-objects.ts";
 import { deleteCollection, deleteObject, evictPod } from "./writing/delete.ts";
 import { readEdit } from "./writing/edits.ts";
+import { closingRefusedRoute } from "./writing/refused-routes.ts";
 import { serveScale } from "./writing/scale.ts";
 import { create, update } from "./writing/write.ts";
 import { keyIn, writeRequestOf } from "./writing/write-request.ts";
@@ -71,9 +72,9 @@ export async function route(
     throw refusalOf(keyIn(target));
   const write = writeRequestOf(session, target, request);
   if (method === "DELETE") return name === undefined ? deleteCollection(write) : deleteObject(write);
-  if (method === "POST" && name === undefined) return create(write);
+  if (method === "POST" && name === undefined) return closingRefusedRoute(write, create);
   if ((method === "PUT" || method === "PATCH") && name !== undefined)
-    return update(write, await readEdit(request));
+    return closingRefusedRoute(write, async (one) => update(one, await readEdit(request)));
   throw new StatusError("MethodNotAllowed", `${path} does not support ${method}`);
 }
 

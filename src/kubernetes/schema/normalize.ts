@@ -1,6 +1,6 @@
 /** The first stage of validation, which also accepts the partial objects of a server-side apply. */
 import type { KubernetesObject } from "../object.ts";
-import { resourceOf } from "../resources.ts";
+import { policyKinds, resourceOf } from "../resources.ts";
 import { isMap } from "../../model/is-map.ts";
 import { checkType } from "./check-types.ts";
 import { type Findings, refuseAt } from "./findings.ts";
@@ -47,7 +47,7 @@ function checkKind(value: unknown, findings: Findings): unknown {
   const { apiVersion, kind } = value;
   if (typeof kind !== "string" || kind === "")
     return refuse(["kind"], "must name a kind, such as Deployment");
-  if (typeof apiVersion === "string" && isMonitoringKind(apiVersion, kind)) {
+  if (typeof apiVersion === "string" && (isMonitoringKind(apiVersion, kind) || policyKinds.includes(kind))) {
     const metadata = checkType(value["metadata"] ?? {}, "ObjectMeta", ["metadata"], findings);
     return mapValues({ ...value, metadata, status: null }, (item) => item ?? undefined);
   }

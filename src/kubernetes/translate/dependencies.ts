@@ -2,13 +2,13 @@
 import type { NetworkPolicy } from "kubernetes-types/networking/v1";
 import { accessUsersOf } from "./pod/service-account.ts";
 import type { KubernetesObject, ObjectKey } from "../object.ts";
-import { isWorkload } from "../resources.ts";
+import { isWorkload, policyKinds } from "../resources.ts";
 import type { HttpRoute } from "../schema/gateway-types.ts";
 import { selectedByAutoscaler } from "./autoscalers.ts";
 import type { Field } from "./field.ts";
 import { allRoutesOf, selectedByRoutes } from "./network/hosts.ts";
-import { verifierRoutesOf, verifierServiceOf, verifyingWorkloadsOf } from "./network/guards.ts";
-import { covers } from "./network/route.ts";
+import { mayProtect, verifierRoutesOf, verifierServiceOf, verifyingWorkloadsOf } from "./network/guards.ts";
+import { covers, isRestricted } from "./network/route.ts";
 import { targetsOf } from "./network/http-routes.ts";
 import { routesOfIngress } from "./network/ingresses.ts";
 import { peerSelectorsOf, selectedByPolicy } from "./network/policies.ts";
@@ -24,6 +24,11 @@ import { bindingOf, claimKind } from "../claims/binding.ts";
 /** Returns the workloads that an object selects, or that refer to it. */
 export function dependentsOf(root: Field, index: ObjectIndex): readonly Workload[] {
   const { kind, name } = root.object;
+  if (policyKinds.includes(kind))
+    return selectedByRoutes(
+      allRoutesOf(index).filter((route) => mayProtect(root, route, index)),
+      index,
+    );
   switch (kind) {
     case "Service":
       return [...selectedByService(root.as(), index), ...index.usersOf(kind, name)];
@@ -137,7 +142,7 @@ function affectedThroughRoutes(causes: readonly Field[], index: ObjectIndex): re
   const written = causes.flatMap((root) =>
     root.object.kind === "Ingress" ? routesOfIngress(root.as()) : [],
   );
-  if (causes.some(({ object }) => ["Ingress", "HTTPRoute", "Gateway"].includes(object.kind)))
+  if (causes.some(({ object }) => ["Ingress", "HTTPRoute", "Gateway", ...policyKinds].includes(object.kind)))
     return [...selectedByRoutes(routes, index), ...verifyingWorkloadsOf(written, index)];
   const changed = new Set(causes.map(({ object }) => `${object.kind}/${object.name}`));
   const isChanged = ({ targets, secrets }: (typeof routes)[number]): boolean =>
@@ -154,8 +159,8 @@ function affectedThroughRoutes(causes: readonly Field[], index: ObjectIndex): re
         ? hosts.has(guard.address.host)
         : changed.has(`Service/${verifierServiceOf(guard)}`)),
   );
-  // The workload of a broader route carries a route with authentication that has no workload.
-  const guarded = affected.filter(({ guard }) => guard !== undefined);
+  // The workload of a broader route carries a restricted route that has no workload.
+  const guarded = affected.filter(isRestricted);
   const broader = routes.filter((route) => guarded.some((one) => covers(route, one)));
   return selectedByRoutes([...affected, ...verified, ...broader], index);
 }

@@ -91,12 +91,14 @@ export class Field<T = unknown> {
     this.diagnostics.push({ severity, object: this.object, path: this.path, message });
   }
 
-  /** Returns a function that withdraws the refusals reported since this call, and returns them. */
-  trackRefusals(): () => readonly { readonly origin: Field; readonly problem: string }[] {
+  /** Returns a function that withdraws and returns the errors since this call, and optionally the harmful values. */
+  trackRefusals(): (
+    includesHarmful: boolean,
+  ) => readonly { readonly origin: Field; readonly problem: string }[] {
     const { diagnostics } = this;
     const start = diagnostics.length;
-    const isRefusal = ({ severity, isHarmful }: Diagnostic) => severity === "error" || isHarmful === true;
-    return () => {
+    return (includesHarmful) => {
+      const isRefusal = (one: Diagnostic) => one.severity === "error" || (includesHarmful && one.isHarmful);
       const reported = diagnostics.splice(start);
       diagnostics.push(...reported.filter((one) => !isRefusal(one)));
       return reported.filter(isRefusal).map(({ object, path, message }) => ({

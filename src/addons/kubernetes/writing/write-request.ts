@@ -15,6 +15,8 @@ export interface WriteRequest {
   readonly dryRun: boolean;
   readonly fieldValidation: "Strict" | "Warn" | "Ignore";
   readonly fieldManager?: string | undefined;
+  /** Gets the object that the request asks for, before it is validated. */
+  readonly onObject?: (value: unknown) => void;
 }
 
 const optionsSchema = v.object({

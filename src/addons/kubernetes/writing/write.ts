@@ -142,13 +142,14 @@ function apply(write: WriteRequest, body: unknown): Promise<Response> {
 }
 
 function validate(
-  { target, fieldValidation }: WriteRequest,
+  { target, fieldValidation, onObject }: WriteRequest,
   value: unknown,
   check = validateObject,
 ): Validated {
   const key = keyIn(target);
   const { apiVersion, kind } = target.resource;
   const typed = { apiVersion, kind, ...parseAs(v.looseObject({}), value) };
+  onObject?.(typed);
   const { object, errors, unknownFields, notes } = check(typed, {
     namespace: target.namespace ?? "default",
   });

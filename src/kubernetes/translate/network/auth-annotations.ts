@@ -4,7 +4,17 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Field } from "../field.ts";
 import type { Guard, VerifierAddress } from "./route.ts";
 
-export const guardPattern = /(?<![a-z])o?auth(?!ors?$)|jwt|snippet|middleware|plugins/;
+export const guardPattern =
+  /(?<![a-z])o?auth(?!ors?$)|jwt|snippet|middleware|plugins|(?:deny|black|block|allow|white)-?list|inbound-cidrs/;
+
+/** Returns whether a route or rule may restrict access. A misplaced annotation in an invalid object counts too. */
+export function isProtected(value: unknown): boolean {
+  const text = JSON.stringify(value) ?? "";
+  const names = text.matchAll(/"[\w.-]+\/([\w.-]+)":(?!""|"false")/g);
+  return (
+    /"(?:ExternalAuth|ExtensionRef)"/i.test(text) || names.some(([, name = ""]) => guardPattern.test(name))
+  );
+}
 
 /** The annotations that are converted, or that have no effect on who is admitted, with their accepted values. */
 const acceptedValues = new Map(

@@ -15,6 +15,7 @@ const proxy = workload({
 });
 const sso = service("ports: [{port: 80, targetPort: http}]", "sso");
 const url = (text = "http://sso.shop.svc.cluster.local/oauth2/auth") => `auth-url: "${text}"`;
+const office = "allowlist-source-range: 192.0.2.0/24";
 const auth = { service: "proxy", port: 4180, path: "/oauth2/auth" };
 const closed = { backends: { "no-verifier": 0 } };
 const itemsOf = (...objects: readonly KubernetesObject[]) => hostItemsOf(specOf(...app, ...objects));
@@ -95,6 +96,9 @@ const unconverted = [
   ['auth-signin: "https://sso.test/"'],
   ['auth-uri: "http://sso.shop.svc/"'],
   ["auth-type: basic"],
+  ["denylist-source-range: 192.0.2.0/24"],
+  ["allowlist-source-range: 192.0.2.0/33"],
+  ["allowlist-source-range: 192.0.2.0/24", "rewrite-target: /other"],
   ['configuration-snippet: "auth_request /a;"'],
   ["router.middlewares: shop-sso@kubernetescrd"],
 ].map((annotations) => [annotations] as const);
@@ -144,6 +148,9 @@ test("a protected path of the type ImplementationSpecific covers /admin.php, as 
 test.each<[string, string, string[], string[]]>([
   ["warning", "/", [], [url("https://sso.example.org/")]],
   ["warning", "/", [], [url(), "server-alias: b.test"]],
+  ["warning", "/", [], [office, "rewrite-target: /other"]],
+  ["warning", "/", [office], [office, url("https://sso.example.org/")]],
+  ["error", "/", [office], [office, "rewrite-target: /other"]],
   ["error", "/", [], ["configuration-snippet: a"]],
   ["error", "/admin", [url()], [url(), "server-alias: b.test"]],
 ])("the result is %s if the stored path %s changes from %j to %j", (severity, path, before, after) => {
@@ -206,3 +213,34 @@ test("a Service with several workloads or an external name is no verifier", () =
 
 test("an empty auth-url gets a warning, because a template may have lost its value", () =>
   expect(placesOf("warning", ...app, ingress({}, url("")))).toHaveLength(1));
+
+test("a list of addresses wins over a duplicate and a wildcard, and covers /admin.php", () => {
+  const path = { path: "/admin", type: "ImplementationSpecific" };
+  expect(itemsOf(ingress(path), named("z", ingress(path, office)))).toMatchObject([
+    { path: "/admin*", addresses: ["192.0.2.0/24"] },
+  ]);
+  expect(itemsOf(ingress({ host: "*.test" }), ingress({ name: "later" }, office))).toMatchObject([
+    { host: "*.test" },
+    { host: "a.test", backends: { none: 0 } },
+  ]);
+});
+
+test("a stored Ingress with a list of addresses and a harmful annotation is still served", () => {
+  const objects = [...app, ingress({}, office, "server-alias: b.test")];
+  const [web] = translate({ objects, compatibility: { isStored: () => true } }).workloads;
+  expect(web && hostItemsOf(web.spec)[0]?.["backends"]).toBeUndefined();
+  expect(web).toBeDefined();
+});
+
+test("a policy for the whole namespace closes a connection that is passed through", () =>
+  expect(itemsOf(ingress({}, 'ssl-passthrough: "true"'), object("AuthorizationPolicy", "a", "spec: {}"))).toMatchObject([
+    { protocol: "tls", ...closed },
+  ]));
+
+test("a Gateway of another namespace, whose policies are unknown, is refused unless the route is stored", () => {
+  const objects = [...app, httpRoute(undefined, "parentRefs: [{name: edge, namespace: infra}], hostnames: [a.test]")];
+  expect(placesOf("error", ...objects)).toEqual(["httproute/web spec.parentRefs[0].namespace"]);
+  expect(translate({ objects, compatibility: { isStored: () => true } }).diagnostics).toMatchObject([
+    { severity: "warning" },
+  ]);
+});

@@ -2,6 +2,8 @@
 import type { Service } from "kubernetes-types/core/v1";
 import { unverifiedFields } from "../../../model/ingress/verifiers.ts";
 import type { KubernetesObject } from "../../object.ts";
+import type { HttpRoute } from "../../schema/gateway-types.ts";
+import { valueAt } from "../../schema/json.ts";
 import type { TranslationInput } from "../translation.ts";
 import type { Field } from "../field.ts";
 import type { Workload } from "../workload.ts";
@@ -36,9 +38,11 @@ export function reportUnconverted(
     const { origin, problem } = guard;
     const root = index.get<KubernetesObject & { spec: unknown }>(origin.object.kind, origin.object.name);
     const annotations = root?.get("metadata").get("annotations").entries() ?? [];
-    const auth = annotations.flatMap(([key, field]) => (/\/auth-(?:url|type)$/.test(key) ? field : []));
-    const addsAuth = (auth.length > 0 || origin.value === "ExternalAuth") && !auth.some(isStored);
-    const staysProtected = auth.some(isStored) && isStored(root?.get("spec"));
+    const auth = annotations.flatMap(([key, field]) =>
+      /\/auth-(?:url|type)$|list-source-range$/.test(key) ? field : [],
+    );
+    const addsAuth = origin.value === "ExternalAuth" || !auth.every(isStored);
+    const staysProtected = auth.length > 0 && !addsAuth && isStored(root?.get("spec"));
     const mayFallThrough = (route: Route): boolean =>
       !own.some(({ host, path, isExact }) => host.value === route.host.value && !path.isSet && !isExact) ||
       served.some((other) => other.guard !== guard && covers(other, route));
@@ -47,6 +51,28 @@ export function reportUnconverted(
       origin.warning(`${problem}. Until then, its paths get 503`);
     else origin.error(`${problem}. Until then, any earlier version stays in force without this change`);
   }
+}
+
+export const closedRoute = (route: Route): Route => ({
+  ...route,
+  fields: { ...route.fields, ...unverifiedFields },
+});
+
+/**
+ * Returns whether another gateway's policy may protect a route. A policy that names neither a Gateway nor a stored
+ * HTTPRoute covers all routes, because any of them may get the protected requests.
+ */
+export function mayProtect({ value: policy }: Field, { origin }: Route, index: ObjectIndex): boolean {
+  const route = index.get<HttpRoute>(origin.object.kind, origin.object.name);
+  const targets = ["targetRef", "targetRefs", "targetSelectors"].flatMap(
+    (key) => valueAt(policy, "spec", key) ?? [],
+  );
+  return (targets.length > 0 ? targets : [{}]).some((target) => {
+    const [kind, name] = [valueAt(target, "kind"), valueAt(target, "name")];
+    if (kind === "Gateway" && name) return route?.value?.spec.parentRefs?.some((one) => one.name === name);
+    const named = kind === "HTTPRoute" ? index.get(kind, String(name)) : undefined;
+    return named === undefined || named.object === origin.object;
+  });
 }
 
 /** Returns the name of the verifier's Service, if the guard names one of its own namespace. */

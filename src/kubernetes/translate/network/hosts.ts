@@ -3,16 +3,17 @@ import type { Service } from "kubernetes-types/core/v1";
 import { order } from "../../../manifest/canonical.ts";
 import { memoized } from "../../memoized.ts";
 import { formatKey, type KubernetesObject } from "../../object.ts";
+import { policyKinds } from "../../resources.ts";
 import type { DraftMap } from "../draft.ts";
 import type { Field } from "../field.ts";
 import { MultiMap, type ObjectIndex } from "../object-index.ts";
 import type { Workload } from "../workload.ts";
-import { guardFieldsOf } from "./guards.ts";
+import { closedRoute, guardFieldsOf, mayProtect } from "./guards.ts";
 import { routesOfHttpRoute } from "./http-routes.ts";
 import { routesOfIngress } from "./ingresses.ts";
 import type { ExposedPort } from "./policies.ts";
 import { routeBackendsOf, type RouteBackend } from "./route-backends.ts";
-import { covers, resolveTarget, type Route } from "./route.ts";
+import { covers, isRestricted, resolveTarget, type Route } from "./route.ts";
 import { selectedByService } from "./services.ts";
 import { certificateOf } from "./tls-secrets.ts";
 
@@ -23,17 +24,23 @@ export interface Host extends ExposedPort {
   readonly isPlaceholder?: boolean;
 }
 
-/** Returns all routes in their order of precedence. A route with authentication wins. Among HTTPRoutes, the oldest wins. */
+/** Returns all routes in their order of precedence. A restricted route wins. Among HTTPRoutes, the oldest wins. */
 export const allRoutesOf = memoized((index: ObjectIndex): readonly Route[] => {
   const created = ({ value }: Field<KubernetesObject>) => value?.metadata.creationTimestamp ?? "~";
   const httpRoutes = index
     .ofKind<KubernetesObject>("HTTPRoute")
     .sort((a, b) => order(created(a), created(b)));
   const rank = ({ role, weightTotal }: Route) => (weightTotal === undefined ? Number(role === "default") : 2);
+  const openness = (route: Route) => Number(!route.guard) + Number(!isRestricted(route));
+  const policies = policyKinds.flatMap((kind) => index.ofKind(kind));
+  const isClosed = (route: Route) =>
+    route.role === "refused" || policies.some((policy) => mayProtect(policy, route, index));
   return [
     ...index.ofKind("Ingress").flatMap((root) => routesOfIngress(root.as())),
     ...httpRoutes.flatMap((root) => routesOfHttpRoute(root.as(), index)),
-  ].sort((a, b) => rank(a) - rank(b) || Number(!a.guard) - Number(!b.guard));
+  ]
+    .map((route) => (isClosed(route) ? closedRoute(route) : route))
+    .sort((a, b) => rank(a) - rank(b) || openness(a) - openness(b));
 });
 
 export function selectedByRoutes(
@@ -57,11 +64,14 @@ function servedRoutesOf(index: ObjectIndex): readonly Route[] {
     if (first === undefined) {
       if (weightTotal === undefined) served.set(place, route);
       else path.note(`this canary gets requests once another Ingress routes ${place}`);
+    } else if (first.role === "refused") {
+      if (!isRestricted(route)) path.warning(`gets 503 until you delete ${formatKey(first.origin.object)}`);
+      served.set(place, isRestricted(route) ? route : closedRoute(route));
     } else if (weightTotal !== undefined && first.targets.length === 1) {
       const weight = weightTotal - (route.targets[0]?.weight ?? 0);
-      if (route.guard && !first.guard)
-        route.guard.origin.warning(
-          `this canary gets no requests, because it has the options of ${formatKey(first.origin.object)}: add the authentication there`,
+      if (route.guard ? !first.guard : isRestricted(route) && !isRestricted(first))
+        (route.guard ?? route).origin.warning(
+          `this canary gets no requests, because it has the options of ${formatKey(first.origin.object)}: add the restriction there`,
         );
       else if (selectedByRoutes([route], index).length > 0)
         served.set(place, {
@@ -144,8 +154,8 @@ export function translateHosts(index: ObjectIndex): MultiMap<Workload, Host> {
     if (backends.length > 0) continue;
     const ofHost = served.filter((one) => one.route.host.value === route.host.value);
     if (errorPercent !== undefined && ofHost.length > 0) continue;
-    // A wildcard must not get the requests of a route with authentication either.
-    const broader = route.guard === undefined ? ofHost : [...ofHost, ...served];
+    // A wildcard must not get the requests of a restricted route either.
+    const broader = isRestricted(route) ? [...ofHost, ...served] : ofHost;
     const [shorter] = broader.find((one) => covers(one.route, route))?.backends ?? [];
     if (shorter !== undefined) hosts.add(shorter.workload, placeholderOf(route, shorter.target));
   }
@@ -158,14 +168,14 @@ function itemPathOf({ path, isTextPrefix }: Route): Field<string> {
 
 /** With the weight 0, no request reaches the workload that has the item. */
 function placeholderOf(route: Route, port: number): Host {
-  const { origin, host, isExact, fields, guard } = route;
+  const { origin, host, isExact, fields } = route;
   const item = origin.with({
     host,
     path: itemPathOf(route),
     exact: isExact || undefined,
     port,
-    backends: { none: 0 },
+    backends: fields["backends"] ?? { none: 0 },
     redirect: fields["redirect"],
   });
-  return { item, container: port, protocol: "tcp", isPlaceholder: guard === undefined };
+  return { item, container: port, protocol: "tcp", isPlaceholder: !isRestricted(route) };
 }

@@ -21,8 +21,7 @@ interface IngressOptions {
 /** Annotations of deployment tools, which no ingress controller reads. */
 const toolPattern = /^(kubectl\.kubernetes\.io|(meta\.)?helm\.sh|argocd\.argoproj\.io|muster)\/|^[^/]*$/;
 /** Annotations that may protect the backend, or that change which requests it receives. */
-const refusedPattern =
-  /rewrite|modsecurity|waf|(deny|black|block|allow|white)-?list|inbound-cidrs|strip-path|^(permanent|temporal)-redirect$|tls\.options/;
+const refusedPattern = /rewrite|modsecurity|waf|strip-path|^(permanent|temporal)-redirect$|tls\.options/;
 /** More such annotations, which a stored Ingress may have. */
 const harmfulPattern =
   /^limit-|rate-?limit|^(app-root|server-alias(-regex)?|from-to-www-redirect|upstream-hash-by|custom-headers|proxy-ssl-(secret|verify)|proxy-(cookie|redirect)-.*|(ssl|grpc)-services|server-(ssl|proto)|secure-backends|request-redirect|backend-path-prefix|use-private-ip|security-groups|methods|(actions|conditions)\.(?!ssl-redirect$).*|(request|response)-set-header|cors-enable)$/;
@@ -139,9 +138,13 @@ export function optionsOf(
         });
         break;
       case "whitelist-source-range":
-      case "allowlist-source-range":
-        fields["addresses"] = annotation.with(value.split(",").map((range) => range.trim()));
+      case "allowlist-source-range": {
+        const ranges = value.split(",").map((range) => range.trim());
+        const checked = siteValues.addresses(ranges);
+        if (checked.ok) fields["addresses"] = annotation.with(ranges);
+        else options.guard = { origin: annotation, problem: checked.error };
         break;
+      }
       case "affinity":
         fields["sticky"] = choose(annotation, { cookie: true });
         break;
@@ -163,7 +166,7 @@ export function optionsOf(
     }
   }
   addNewerOptions(options, annotations);
-  options.guard = guardOf(guarding, ingress.value?.spec?.rules?.map(({ host }) => host) ?? []);
+  options.guard ??= guardOf(guarding, ingress.value?.spec?.rules?.map(({ host }) => host) ?? []);
   if (options.guard && options.isPassthrough)
     options.guard = {
       origin: options.guard.origin,

@@ -4,7 +4,7 @@ import { wildcardOver } from "../../../model/ingress/owners.ts";
 import { anyHost } from "../../../model/ingress/site-values.ts";
 import type { Field } from "../field.ts";
 import { optionsOf } from "./ingress-annotations.ts";
-import type { Route } from "./route.ts";
+import { isRestricted, refusedAnnotation, type Route } from "./route.ts";
 
 interface IngressPath extends Pick<Route, "host" | "path" | "isTextPrefix"> {
   readonly isExact?: boolean;
@@ -69,9 +69,11 @@ export function routesOfIngress(ingress: Field<Ingress>): readonly Route[] {
   const strippingTargets = paths.map(({ isDefault, strippingTarget }) => (isDefault ? "/" : strippingTarget));
   const options = optionsOf(ingress, strippingTargets);
   // Any refusal could leave protected paths to a broader route, so `reportUnconverted` decides on it.
-  const [refusal, ...others] = options.guard && !options.canary ? withdrawRefusals() : [];
+  const [refusal, ...others] =
+    isRestricted(options) && !options.canary ? withdrawRefusals(options.guard !== undefined) : [];
   for (const { origin, problem } of others) origin.warning(problem);
   const guard = refusal ?? options.guard;
+  const isRefused = ingress.value?.metadata?.annotations?.[refusedAnnotation] !== undefined;
   return paths.map(({ host, path, isExact = false, isTextPrefix, backend, isDefault }) => {
     const { value: name = anyHost } = host;
     const tls = ingress
@@ -94,9 +96,9 @@ export function routesOfIngress(ingress: Field<Ingress>): readonly Route[] {
       host,
       path,
       isExact,
-      role: isDefault ? "default" : undefined,
+      role: isRefused ? "refused" : isDefault ? "default" : undefined,
       guard,
-      isTextPrefix: isTextPrefix === true && guard !== undefined,
+      isTextPrefix: isTextPrefix === true && (isRefused || isRestricted(options)),
       weightTotal: options.canary?.total,
       targets: [{ name: service.get("name"), port, weight: options.canary?.weight ?? 1 }],
       secrets: tls

@@ -34,10 +34,13 @@ export interface Route {
   /** Absent for all paths. */
   readonly path: Field<string>;
   readonly isExact: boolean;
-  /** Whether `/admin` also matches `/admin.php`, as in nginx. Only routes with authentication have this. */
+  /** Whether `/admin` also matches `/admin.php`, as in nginx. Only restricted routes have this. */
   readonly isTextPrefix?: boolean;
-  /** A `default` route yields to any other, and a `redirect` route sends its host's plain HTTP to HTTPS. */
-  readonly role?: "default" | "redirect" | undefined;
+  /**
+   * A `default` route yields to any other, and a `redirect` route sends its host's plain HTTP to HTTPS.
+   * A `refused` route closes a path, unless another route restricts that path.
+   */
+  readonly role?: "default" | "redirect" | "refused" | undefined;
   /** Set for a canary, whose target takes its weight out of this total from the route with the same path. */
   readonly weightTotal?: number | undefined;
   readonly targets: readonly Target[];
@@ -46,6 +49,14 @@ export interface Route {
   /** Options of the item of `hosts`. */
   readonly fields: DraftMap;
   readonly guard?: Guard | undefined;
+}
+
+/** Marks the Ingress that the API server stores in place of a protected route that it has refused. */
+export const refusedAnnotation = "muster/refused";
+
+/** Returns whether a route has authentication or a list of addresses, or is closed. */
+export function isRestricted({ guard, fields }: Pick<Route, "guard" | "fields">): boolean {
+  return (guard ?? fields["addresses"] ?? fields["backends"]) !== undefined;
 }
 
 /** Returns whether the first route would get the requests of `other` if that route did not exist. */

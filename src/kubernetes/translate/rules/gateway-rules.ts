@@ -3,7 +3,7 @@ import { gatewayGroup } from "../../schema/gateway-types.ts";
 import type { Field } from "../field.ts";
 import { guardFilters } from "../network/http-routes.ts";
 import { internalPattern, isPublic } from "../network/route.ts";
-import { each, ignored, refused, supported, unenforced, type Rules } from "./rule.ts";
+import { each, harmful, ignored, refused, supported, unenforced, type Rules } from "./rule.ts";
 
 function referenceTo(kind: string): Rules {
   return {
@@ -32,10 +32,14 @@ function backendFilters(field: Field): void {
   if (!items.some(({ value }) => guardFilters.includes(value?.type ?? ""))) filter(field);
 }
 
+const unseenPolicies =
+  "Muster cannot see the policies of another namespace; if none protects this Gateway, remove the field";
+
 export const httpRouteSpec: Rules = {
   hostnames: "supported",
   parentRefs: {
-    ...supported("name namespace sectionName port"),
+    ...supported("name sectionName port"),
+    namespace: (field) => harmful(unseenPolicies, field.object.namespace)(field),
     ...each("group kind", refused("refer to a Gateway", gatewayGroup, "Gateway")),
   },
   rules: {

@@ -1,4 +1,5 @@
 /** The rules for the fields of each kind. */
+import { policyKinds } from "../../resources.ts";
 import { gatewaySpec, httpRouteSpec } from "./gateway-rules.ts";
 import { claimSpec, labelSelector, podSpec } from "./pod-rules.ts";
 import { each, harmful, ignored, refused, supported, unenforced, type Rule, type Rules } from "./rule.ts";
@@ -115,6 +116,11 @@ export const kindRules: Rules = {
   }),
   HTTPRoute: withSpec(httpRouteSpec),
   Gateway: withSpec(gatewaySpec),
+  ...each(policyKinds.join(" "), (root) =>
+    root.warning(
+      "is not enforced, so the routes that it may protect get 503 until you delete it: use an Ingress with the annotation nginx.ingress.kubernetes.io/auth-url",
+    ),
+  ),
   NetworkPolicy: withSpec({
     ...supported("policyTypes egress"),
     podSelector: labelSelector,
