@@ -589,7 +589,12 @@ test("a host port inferred from the image is not drift and does not block prunin
 
 test("a Traefik router without a port does not cause the commit to be rejected", async () => {
   const labels = ["traefik.http.routers.a.rule=Host(`a.test`)"];
-  await push({ "compose.yaml": JSON.stringify({ services: { web: { image: "web", labels } } }) });
+  await push({
+    "compose.yaml": JSON.stringify({
+      services: { web: { image: "web", labels } },
+      "x-muster-entrypoint-middlewares": "none",
+    }),
+  });
   const expected = {
     outcome: "applied",
     notes: expect.arrayContaining([expect.stringContaining("a.test is not routed")]),
@@ -598,6 +603,20 @@ test("a Traefik router without a port does not cause the commit to be rejected",
   await byHand("delete web --wait");
   expect(await look()).toMatchObject(expected);
   expect(await names()).toEqual(["web"]);
+});
+
+test("Traefik routers without the line about entrypoints are refused, and keep running as deployed", async () => {
+  const services = {
+    web: { image: "web", expose: [80], labels: ["traefik.http.routers.a.rule=Host(`a.test`)"] },
+  };
+  await push({ "compose.yaml": JSON.stringify({ services, "x-muster-entrypoint-middlewares": "none" }) });
+  await applied();
+  await push({ "compose.yaml": JSON.stringify({ services }) });
+  expect(await look()).toMatchObject({
+    outcome: "refused",
+    faults: [expect.stringContaining("middlewares: none")],
+  });
+  expect(await sitesOf("web")).toMatchObject([{ host: "a.test" }]);
 });
 
 test("a host stays with its deployment in later rounds, until the new owner runs", async () => {

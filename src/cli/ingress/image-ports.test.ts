@@ -8,7 +8,13 @@ afterAll(() => node.close());
 node.world.registry.exposedPorts.set("one", ["8080/tcp", "53/udp"]).set("two", ["443/tcp", "80/tcp"]);
 
 const apply = (name: string, service: object) =>
-  node.muster("apply -n shop -f -", JSON.stringify({ services: { [name]: { scale: 0, ...service } } }));
+  node.muster(
+    "apply -n shop -f -",
+    JSON.stringify({
+      services: { [name]: { scale: 0, ...service } },
+      "x-muster-entrypoint-middlewares": "none",
+    }),
+  );
 const router = ["traefik.http.routers.a.rule=Host(`a.test`)"];
 
 async function sitesOf(name: string) {

@@ -16,7 +16,8 @@ const labels = [
 const services = { web: { image: "web", scale: 0, expose: [80], labels }, sso: { image: "web", scale: 0 } };
 
 test("a router with forwardauth gets auth", async () => {
-  expect((await node.muster("apply -n shop -f -", JSON.stringify({ services }))).code).toBe(0);
+  const project = { services, "x-muster-entrypoint-middlewares": "none" };
+  expect((await node.muster("apply -n shop -f -", JSON.stringify(project))).code).toBe(0);
   const { spec } = await client.inspect({ namespace: "shop", name: "web" });
   expect(hostItemsOf(spec)).toMatchObject([{ auth: { service: "sso" } }]);
 });

@@ -16,6 +16,8 @@ import type { DraftValue } from "./draft.ts";
 import { writtenOf } from "./programs.ts";
 import type { ServiceContext } from "./service-context.ts";
 
+const middlewaresKey = "x-muster-entrypoint-middlewares";
+
 /** Returns the hosts of each service. */
 export function hostsOfServices(
   { project, namespace, report }: ServiceContext,
@@ -38,6 +40,12 @@ export function hostsOfServices(
     report,
   );
   const hosts = new Map(converted.hosts);
+  const [routed] = [...hosts.values()].flat();
+  if (routed && !converted.knowsEntryPoints && textOf(memberOf(project.tree, middlewaresKey)) !== "none")
+    report.refuse(
+      routed.from.at,
+      `Traefik's entrypoints may protect this router, but Muster cannot read their configuration: move any middlewares of the entrypoints to each router, then add the top-level line "${middlewaresKey}: none"`,
+    );
   for (const [name, { tree, ports }] of services) {
     const items = expectList(memberOf(tree, "x-hosts"), "hosts", report, { orText: true });
     const lacking = ports.length > 1 ? items.find((item) => !hasTarget(item)) : undefined;

@@ -6,6 +6,7 @@ import { expectNamed } from "../files/expect.ts";
 import { Report } from "../files/report.ts";
 import { memberOf, textOf, type MapTree, type Tree } from "../files/tree.ts";
 import { portsOf } from "../networks/port-lists.ts";
+import { writtenOf } from "../services/programs.ts";
 import { isFalse, isTrue } from "./labels.ts";
 
 export interface EntryPoint {
@@ -27,6 +28,8 @@ export interface Traefik {
    * `traefik.enable=true`.
    */
   readonly needsEnabling: boolean;
+  /** True if the project shows the middlewares of all entrypoints. */
+  readonly isKnown: boolean;
 }
 
 const usualPorts = new Map([
@@ -77,10 +80,25 @@ export function traefikOf(services: readonly MapTree[], disabled: readonly Tree[
   const fallbacks = [namesWith("asdefault", isTrue), namesWith("address", () => true), ["web", "websecure"]];
   return {
     entryPoints: (names) => ([names, ...fallbacks].find(({ length }) => length > 0) ?? []).map(named),
+    isKnown: guarding.length > 0 && !guarding.some(mayReadFile),
     needsEnabling: all.some(({ settings }) =>
       ["docker", "swarm"].some((provider) => isFalse(settings.get(`providers.${provider}.exposedbydefault`))),
     ),
   };
+}
+
+/** Returns whether Traefik may take its static configuration from a file, which overrides all flags. */
+function mayReadFile(service: Tree): boolean {
+  const mounts = JSON.stringify(
+    ["volumes", "configs"].flatMap((key) => memberOf(service, key) ?? []).map(writtenOf),
+  );
+  const keys = settingLinesOf(service).map(([key]) => key);
+  return (
+    keys.length === 0 ||
+    keys.includes("configfile") ||
+    ["build", "env_file", "volumes_from"].some((key) => memberOf(service, key)) ||
+    /traefik\.(?:ya?ml|toml)|\/(?:etc(?:\/traefik)?|\.config)\/?[":]/.test(mounts)
+  );
 }
 
 /** Returns undefined if a name is empty, as after an unset variable. A repeated flag extends the list. */

@@ -16,6 +16,7 @@ function file(labels: readonly string[], traefik: object = {}): string {
   const services = {
     traefik: {
       image: "traefik",
+      command: "--providers.docker",
       ports: ["80:80", "443:443"],
       volumes: [`${node.directory}/docker.sock:/var/run/docker.sock:ro`],
       labels: [
@@ -46,17 +47,27 @@ test.each([
   expect((await node.muster("inspect shop/web")).code).not.toBe(0);
 });
 
-test.each([
-  ["traefik.yml", "entryPoints: {websecure: {http: {middlewares: [sso@docker]}}}", "volumes", "/etc/traefik"],
-  ["proxy.env", "TRAEFIK_ENTRYPOINTS_WEBSECURE_HTTP_MIDDLEWARES=sso@docker", "env_file", ""],
-])("a Traefik service is refused if %s gives an entrypoint middlewares", async (name, text, key, target) => {
-  const path = join(node.directory, name);
-  await Bun.write(path, text);
-  const socket = `${node.directory}/docker.sock:/var/run/docker.sock`;
-  const traefik = { [key]: key === "volumes" ? [socket, `${node.directory}:${target}`] : path };
-  const { code, errors } = await node.muster("apply -f -", file([rule], traefik));
-  expect(code).not.toBe(0);
-  expect(errors).toContain("add the middlewares of its entrypoints to each router");
+test.each<[string, object]>([
+  ["is in another project", { image: "web" }],
+  ["has no flags", { command: [] }],
+  ["names a file", { command: "--configFile=/proxy.yml" }],
+  ["mounts traefik.yml", { volumes: ["static:/traefik.yml"] }],
+  ["mounts /etc/traefik", { volumes: [{ type: "volume", source: "static", target: "/etc/traefik" }] }],
+  ["has an env file", { env_file: [{ path: "proxy.env", required: false }] }],
+])("routers need the project's statement about the entrypoints if Traefik %s", async (_case, traefik) => {
+  const project = { ...JSON.parse(file([rule], { volumes: [], ...traefik })), volumes: { static: {} } };
+  const apply = (value?: string) =>
+    node.muster("apply -f -", JSON.stringify({ ...project, "x-muster-entrypoint-middlewares": value }));
+  for (const { code, errors } of [await apply(), await apply("sso@docker")]) {
+    expect(code).not.toBe(0);
+    expect(errors).toContain('"x-muster-entrypoint-middlewares: none"');
+  }
+  expect((await node.muster("inspect shop/web")).code).not.toBe(0);
+  const { code, errors } = await apply("none");
+  expect([code, errors.includes("x-muster-entrypoint")]).toEqual([0, false]);
+  // As after an upgrade, the deployed service keeps its host while the file lacks the line.
+  expect((await apply()).code).not.toBe(0);
+  expect((await node.muster("inspect shop/web --manifest")).out).toContain("shop.example.org");
 });
 
 test("a refusal says that the deployed service keeps its unprotected hosts", async () => {

@@ -2,7 +2,6 @@
  * Handles a project's own Traefik service. Traefik finds its routes through the Docker socket, which shows none
  * of Muster's containers. The service would route nothing, and would take the ports of the ingress.
  */
-import { resolve } from "node:path";
 import { labelOf } from "../../../model/deployment/dns-label.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
 import type { ServiceContext } from "../services/service-context.ts";
@@ -23,18 +22,13 @@ export function skippedTraefiks(context: ServiceContext, { leftOut }: ConvertedL
     return reason === undefined ? [] : { service, ...reason };
   });
   for (const [name, { key, value }] of project.services) {
-    if (value.kind !== "map" || !isTraefik(value) || !sourcesOf(value, "volumes").some(isDockerSocket))
-      continue;
+    if (value.kind !== "map" || !isTraefik(value) || !sourcesOf(value).some(isDockerSocket)) continue;
     const useless = `${name} cannot find Muster's containers through the Docker socket`;
-    const unread = others.length === 0 ? undefined : fileWithMiddlewares(value, context);
-    const move = `add the middlewares of its entrypoints to each router before you remove ${name}`;
-    if (unread !== undefined) {
-      const message = `${unread} is not converted, and may protect every router: ${move}`;
-      const isServed = others.some((service) => isDeployed({ namespace, name: labelOf(service) }));
-      if (isServed) report.note(key, message);
-      else report.refuse(key, message);
-    } else if ([...settingsOf(value).keys()].some((one) => one.includes(".http.middlewares")))
-      report.note(key, `the flags of ${name} may protect every router: ${move}`);
+    if ([...settingsOf(value).keys()].some((one) => one.includes(".http.middlewares")))
+      report.note(
+        key,
+        `the flags of ${name} may protect every router: add the middlewares of its entrypoints to each router before you remove ${name}`,
+      );
     if (isDeployed({ namespace, name: labelOf(name) })) {
       report.note(
         key,
@@ -76,25 +70,10 @@ export function skippedTraefiks(context: ServiceContext, { leftOut }: ConvertedL
   return skipped;
 }
 
-/** Returns the paths in a service's `volumes` or `env_file`. */
-function sourcesOf(service: Tree, key: "volumes" | "env_file"): readonly string[] {
-  const list = memberOf(service, key);
+/** Returns the paths in a service's `volumes`. */
+function sourcesOf(service: Tree): readonly string[] {
+  const list = memberOf(service, "volumes");
   return (list?.kind === "list" ? list.items : [list]).flatMap(
-    (item) => textOf(memberOf(item, "source") ?? memberOf(item, "path")) ?? textOf(item)?.split(":")[0] ?? [],
+    (item) => textOf(memberOf(item, "source")) ?? textOf(item)?.split(":")[0] ?? [],
   );
-}
-
-/** Returns a configuration file or an env file of Traefik that seems to give an entrypoint middlewares. */
-function fileWithMiddlewares(service: Tree, { project, composeHost }: ServiceContext): string | undefined {
-  const mounted = sourcesOf(service, "volumes").flatMap((source) =>
-    /\.(?:ya?ml|toml)$/.test(source)
-      ? source
-      : ["yml", "yaml", "toml"].map((type) => `${source}/traefik.${type}`),
-  );
-  return [...mounted, ...sourcesOf(service, "env_file")].find((path) => {
-    const content = composeHost.read(resolve(project.folder, path));
-    const text = content.ok ? new TextDecoder().decode(content.value).replace(/#.*/g, "") : "";
-    // A router of a file provider has a list of entrypoints too, but it also has a rule.
-    return /entrypoints/i.test(text) && /middlewares/i.test(text) && !/\brule\s*[:=]/.test(text);
-  });
 }

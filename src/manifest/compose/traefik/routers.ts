@@ -39,6 +39,8 @@ export interface ConvertedLabels {
   readonly hosts: ReadonlyMap<string, readonly DraftValue[]>;
   /** The services that lose a router, each with the note that says why. */
   readonly leftOut: ReadonlyMap<string, { readonly from: Tree; readonly message: string }>;
+  /** False if the entrypoints may have middlewares that `hosts` lacks. */
+  readonly knowsEntryPoints: boolean;
 }
 
 /**
@@ -122,7 +124,7 @@ export function hostsOfLabels(
           `the router ${part.name} of ${service} is left out: ${result.error.why}. Use x-hosts instead of labels${isGuarded ? ", and keep any access check with auth, users or addresses" : ""}`,
         );
   }
-  return { hosts, leftOut };
+  return { hosts, leftOut, knowsEntryPoints: traefik.isKnown };
 }
 
 /**

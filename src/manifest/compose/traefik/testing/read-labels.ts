@@ -8,7 +8,11 @@ export function read(lines: readonly string[], others: object = {}, top: object 
   const labels = lines.map((line) =>
     line.replace(/^r\./, "traefik.http.routers.").replace(/^m\./, "traefik.http.middlewares."),
   );
-  const text = JSON.stringify({ services: { web: { image: "a", expose: [80], labels }, ...others }, ...top });
+  const text = JSON.stringify({
+    services: { web: { image: "a", expose: [80], labels }, ...others },
+    "x-muster-entrypoint-middlewares": "none",
+    ...top,
+  });
   const composed = readCompose(
     [{ name: "compose.yaml", text }],
     { profiles: [] },
