@@ -34,7 +34,7 @@ const policy = (apiVersion: string, kind: string, spec: object) => ({
 const envoy = (kind: string, name: string) =>
   policy("gateway.envoyproxy.io/v1alpha1", "SecurityPolicy", { targetRefs: [{ kind, name }], basicAuth: {} });
 
-describe.if(canRun("refused routes through kubectl and Helm", missingKubernetesClients()))(
+describe.concurrent.if(canRun("refused routes through kubectl and Helm", missingKubernetesClients()))(
   "a protected route",
   () => {
     let node: MemoryNode;

@@ -233,12 +233,15 @@ test("a stored Ingress with a list of addresses and a harmful annotation is stil
 });
 
 test("a policy for the whole namespace closes a connection that is passed through", () =>
-  expect(itemsOf(ingress({}, 'ssl-passthrough: "true"'), object("AuthorizationPolicy", "a", "spec: {}"))).toMatchObject([
-    { protocol: "tls", ...closed },
-  ]));
+  expect(
+    itemsOf(ingress({}, 'ssl-passthrough: "true"'), object("AuthorizationPolicy", "a", "spec: {}")),
+  ).toMatchObject([{ protocol: "tls", ...closed }]));
 
 test("a Gateway of another namespace, whose policies are unknown, is refused unless the route is stored", () => {
-  const objects = [...app, httpRoute(undefined, "parentRefs: [{name: edge, namespace: infra}], hostnames: [a.test]")];
+  const objects = [
+    ...app,
+    httpRoute(undefined, "parentRefs: [{name: edge, namespace: infra}], hostnames: [a.test]"),
+  ];
   expect(placesOf("error", ...objects)).toEqual(["httproute/web spec.parentRefs[0].namespace"]);
   expect(translate({ objects, compatibility: { isStored: () => true } }).diagnostics).toMatchObject([
     { severity: "warning" },
