@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { routeOf } from "../../../test/integration/real-haproxy.ts";
 import type { BackendStatus } from "../../model/ingress/status.ts";
+import { accessFaultOf } from "../../model/ingress/verifiers.ts";
 import { backendFields, type SiteHealth } from "./backend-health.ts";
 import { listeningOf } from "./listening.ts";
 import { failingMs, ProxyProblems } from "./proxy-problems.ts";
@@ -73,4 +74,20 @@ test("a truncated status lists the replicas that are down first", () => {
     siteWith(...Array.from({ length: 99 }, () => "up" as const), "down")[0],
   );
   expect([down, backends.length, backends[0]?.replica]).toEqual([1, 64, 99]);
+});
+
+test("the problem of a verifier has the same ID and message whether the verifier is missing or forbidden", () => {
+  const [missing, forbidden] = (["missing", "forbidden"] as const).map((access) => {
+    const use = { caller: "shop/web", verifier: "sso/proxy", port: 80 };
+    const sites = siteWith().map(({ backend, replicas }) => ({
+      backend: { ...backend, verifier: { ...use, access, backend: { ...backend, members: [] } } },
+      replicas,
+      verifierFault: accessFaultOf(use, access),
+    }));
+    const problems = new ProxyProblems();
+    problems.update(sites, working, 0);
+    return problems.update(sites, working, failingMs).map(({ id, message }) => `${id} ${message}`);
+  });
+  expect(missing).toEqual([expect.stringMatching(/^verifier:shop\/web:k .* sso\/proxy is missing/)]);
+  expect(forbidden).toEqual(missing);
 });

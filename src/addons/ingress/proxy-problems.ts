@@ -4,7 +4,7 @@
  */
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
 import { placeOfSite } from "../../model/ingress/site.ts";
-import { ingressName } from "../../model/ingress/status.ts";
+import { ingressName, verifierProblemPrefix } from "../../model/ingress/status.ts";
 import type { SiteHealth } from "./backend-health.ts";
 import type { Driver } from "./haproxy/driver.ts";
 
@@ -66,11 +66,14 @@ export class ProxyProblems {
     return sites.flatMap(({ backend, verifierFault }): ProgramProblem[] => {
       // The deployment's own status reports a route that names no verifier.
       if (backend.verifier === undefined) return [];
-      const id = `verifier:${backend.verifier.backend.poolGroup}`;
+      const id = verifierProblemPrefix(backend.deployment) + backend.verifier.backend.poolGroup;
       if (verifierFault === undefined || this.#unverifiedSince.has(id)) return [];
       const sinceMs = before.get(id) ?? nowMs;
       this.#unverifiedSince.set(id, sinceMs);
-      const message = `requests to ${nameOf(backend)} fail: ${verifierFault.message}`;
+      // The deployment's editors must not learn which deployments another namespace has.
+      const unusable = `the verifier ${backend.verifier.verifier} is missing, not routed, or does not allow the deployment`;
+      const cause = backend.verifier.access === "allowed" ? verifierFault.message : unusable;
+      const message = `requests to ${nameOf(backend)} fail: ${cause}`;
       return nowMs - sinceMs < failingMs ? [] : [{ id, message, next: verifierFault.next }];
     });
   }

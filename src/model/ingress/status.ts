@@ -83,6 +83,9 @@ export interface VerifierFault {
   readonly next: string;
 }
 
+/** Starts the ID of a reported problem that the editors and viewers of the protected deployment see too. */
+export const verifierProblemPrefix = (deployment: DeploymentName): string => `verifier:${deployment}:`;
+
 export interface BackendStatus {
   readonly replica: number;
   /** The replica's machine. */
