@@ -3,7 +3,6 @@
  * (github.com/bit2swaz/orion). Like Orion, the API returns errors as a line of text, and an empty task list
  * in `/raft` as `null`.
  */
-import { createHash, timingSafeEqual } from "node:crypto";
 import { machineHosts } from "../../model/fleet/websocket-address.ts";
 import { apply } from "../../applying/apply.ts";
 import { parseManifests } from "../../applying/manifests.ts";
@@ -12,6 +11,7 @@ import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError, type ProblemCode } from "../../model/problems/problem.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import type { RunContext } from "../addon.ts";
+import { bearerOf, digestOf } from "../tokens/bearer.ts";
 import { deploymentOf, invalid, manifestOf, readTask, taskIn, type Task } from "./task.ts";
 
 const bodyBytesMax = 64 * 1024;
@@ -38,8 +38,6 @@ const textResponse = (status: number, text: string): Response =>
 const json = (status: number, value: unknown): Response =>
   new Response(`${JSON.stringify(value)}\n`, { status, headers: { "content-type": "application/json" } });
 
-const digestOf = (text: string): Buffer => createHash("sha256").update(text).digest();
-
 export class TaskApi {
   readonly #running: RunContext;
   /** Tasks are created one at a time, so that concurrent requests cannot exceed `max-tasks`. */
@@ -55,8 +53,7 @@ export class TaskApi {
     // Reject browser requests. Otherwise any web page opened on the node could create tasks.
     if (request.headers.has("origin"))
       return textResponse(403, "requests from browsers (with an Origin header) are not allowed");
-    const presentedToken = request.headers.get("authorization")?.replace(/^bearer +/i, "") ?? "";
-    if (token === undefined || !timingSafeEqual(digestOf(presentedToken), digestOf(token)))
+    if (token === undefined || digestOf(bearerOf(request) ?? "") !== digestOf(token))
       return textResponse(401, "expected Authorization: Bearer TOKEN");
     try {
       return await this.#route(request);

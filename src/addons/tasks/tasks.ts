@@ -53,15 +53,10 @@ export const tasks: Addon = {
   hint: ({ values }) => `the task API is at ${values["address"]}, port ${values["port"]}`,
   async run(running) {
     const { client, self, values, signal } = running;
-    // An add-on that an earlier release has installed may lack the token.
+    // An add-on that an earlier release has installed may lack the token. `ps` shows only `message`.
+    const message = `no token, so all requests are refused; run muster add tasks -n ${self.namespace} --name ${self.name} token=@FILE`;
     if (values["token"] === undefined)
-      new ProblemReporter(client, { signal }).report([
-        {
-          id: "token",
-          message: "the task API refuses all requests, because it has no token",
-          next: `muster add tasks -n ${self.namespace} --name ${self.name} token=@FILE`,
-        },
-      ]);
+      new ProblemReporter(client, { signal }).report([{ id: "token", message }]);
     const api = new TaskApi(running);
     const server = Bun.serve({
       hostname: "::",
