@@ -194,6 +194,7 @@ test.skipIf(!isAble || !hasPromtool)("the metrics pass promtool's checks", async
   const { token } = await first.client.grantAccess({
     name: "prometheus",
     role: "viewer",
+    allNamespaces: true,
     token: true,
     ttlMs: 3_600_000,
   });
