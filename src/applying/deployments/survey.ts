@@ -145,10 +145,8 @@ export async function survey(
   const nodes = await nodesForCopies(client, specs);
   const guests = await guestNotes(client, specs, toPrune);
   const sharedDirectories = await sharedDirectoryNotes(client, specs, there);
-  const applied = [...specs, ...[...views.values(), ...toPrune].map(({ spec }) => spec)].filter(
-    (spec) => declared.resolved?.workloads.get(deploymentName(spec))?.isWritten !== false,
-  );
-  const sharers = (spec: DeploymentSpec): readonly string[] => sharersOf(spec, applied);
+  const applied = [...specs, ...[...views.values(), ...toPrune].map(({ spec }) => spec)];
+  const sharers = (spec: DeploymentSpec) => sharersOf(spec, applied.filter(isInFiles(declared)));
   for (const spec of unchecked) await refuseExposed(client, spec, sharers(spec));
   const exposures = await exposureNotes(client, specs, [...left, ...views.values()], { services });
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
@@ -172,6 +170,10 @@ export async function survey(
   const refusals = [...missingImages.flat(), ...quota.refusals];
   return { specs, left, views, there, quota, refusals, sequence, hosts, tagsOf, notesOf, sharers };
 }
+
+/** A stored Kubernetes workload can change with the files without being in them. */
+const isInFiles = (declared: Declared) => (spec: DeploymentSpec) =>
+  declared.resolved?.workloads.get(deploymentName(spec))?.isWritten !== false;
 
 async function refuseUnlistedPorts(
   client: MusterClient,

@@ -50,7 +50,7 @@ export function earlierHolderProblem(
       return {
         code: "forbidden",
         message: `${formatOverlap(overlap)}, but ${holder}, which editors can change, already ${overlap.kind === "volume" ? "writes" : "has"} it`,
-        next: `remove that alias, host or mount from ${holder}; to share it on purpose, apply both with one muster apply, or add it back afterwards as an operator`,
+        next: `remove that alias, host or mount from ${holder}; to share it on purpose, apply both together, or add it back afterwards as an operator`,
       };
   }
   return undefined;
@@ -70,7 +70,7 @@ function isNamed({ kind, value }: Overlap): boolean {
   );
 }
 
-/** Of another namespace's additions, keeps the hosts that the ingress would not give to `spec` (`priorityOf`). */
+/** Reduces another namespace's additions to the hosts that the ingress would not give to `spec` (`priorityOf`). */
 function asNeighbour(held: Additions, spec: DeploymentSpec): Additions {
   const { namespace, template } = spec;
   if (held.namespace === namespace) return held;

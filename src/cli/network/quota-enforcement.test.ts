@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { createMemoryNode } from "../../../../test/memory-node.ts";
-import { waitFor } from "../../../../test/wait-for.ts";
-import { MusterClient } from "../../../client/muster-client.ts";
-import { unenforcedLimit } from "../../../model/quota/enforcement.ts";
+import { createMemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import { unenforcedLimit } from "../../model/quota/enforcement.ts";
 
 const node = await createMemoryNode({ nodes: 3 });
 const client = new MusterClient(node.socketPath);
