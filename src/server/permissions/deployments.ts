@@ -1,6 +1,6 @@
 /** Wraps the API for deployments for a caller who is not an operator. */
 import type { DeploymentKey, DeploymentsApi, VersionOptions } from "../../api/deployments.ts";
-import { refused, type Outcome } from "../../model/outcome.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
 import { confined } from "../../model/permissions/confinement.ts";
 import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
@@ -13,6 +13,7 @@ import { listForCaller } from "./namespace-filters.ts";
 import { refuseOperatorHolder } from "./operator-volumes.ts";
 import { refuseScaleWithoutQuota } from "./programs.ts";
 import { SpecCheck } from "./spec-check.ts";
+import { withVerifierProblems } from "./verifier-problems.ts";
 
 export function deploymentsFor(node: NodeApi, caller: Caller): DeploymentsApi {
   const { deployments: api, quotas } = node;
@@ -87,9 +88,13 @@ export function deploymentsFor(node: NodeApi, caller: Caller): DeploymentsApi {
     async list(namespace, options) {
       requirePermission(caller, "look", namespace);
       const views = await listForCaller(caller, namespace, (one) => api.list(one, options));
-      return views.filter((view) => !isSelfOnly(caller) || isOwn(caller, view));
+      const shown = views.filter((view) => !isSelfOnly(caller) || isOwn(caller, view));
+      return withVerifierProblems(api, shown);
     },
-    find: (key) => withCallerErrors(caller, api.find(key)),
+    async find(key) {
+      const found = await withCallerErrors(caller, api.find(key));
+      return found.ok ? ok((await withVerifierProblems(api, [found.value]))[0] ?? found.value) : found;
+    },
     inspect: (key) => withCallerErrors(caller, api.inspect(key)),
     cohort: (key) => api.cohort(key),
     events: (key, query) => withCallerErrors(caller, api.events(key, query)),
