@@ -117,6 +117,15 @@ describe.concurrent.if(canRun("refused routes through kubectl and Helm", missing
       await serves("/ open");
     });
 
+    test("is corrected together with a new template", async () => {
+      const { kubectl, serves } = namespaced();
+      await kubectl("apply", ...app, ingress({}), edited(admin({}, office), ":80", ':"80"'));
+      await serves("/ open, /admin closed");
+      const next = workload({ container: "env: [{name: VERSION, value: two}]" });
+      expect(await kubectl("apply", next, admin({}, office))).toMatchObject({ code: 0 });
+      await serves("/ open, /admin protected");
+    });
+
     test("stays in force after a change with a mistake", async () => {
       const { kubectl, serves } = namespaced();
       await kubectl("apply", ...app, admin({}, office));

@@ -64,7 +64,7 @@ function rulesOf(route: unknown, gateways: readonly unknown[]): readonly object[
       return {
         // Of a regular expression, only the fixed text at its start remains.
         path: `/${path ?? ""}`.replace(/^\/+/, "/").replace(/(?:[^/][?*]|[^\w/.~-]).*/s, ""),
-        pathType: pathType === "Exact" ? pathType : "ImplementationSpecific",
+        pathType: /(Exact|Prefix)$/.exec(String(pathType))?.[1] ?? "ImplementationSpecific",
         backend: { service: { name: "refused", port: { number: 80 } } },
       };
     });
