@@ -1,31 +1,10 @@
 /** Options and response that the API's writes share. */
-import type { Advice } from "../model/problems/advice.ts";
-import type { DeploymentId } from "../model/ids.ts";
 import type { Confinement } from "../model/permissions/confinement.ts";
+
+export type { WriteResponse } from "../model/cohort/write-response.ts";
 
 /** An agent answers a write to a deployment, store or document within this time. Clients must wait longer. */
 export const writeDeadlineMs = 30_000;
-
-/** The response to a write, sent once the write is durable on a majority of the cohort. */
-export interface WriteResponse {
-  readonly deployment: DeploymentId;
-  readonly templateHash: string;
-  readonly desired: number;
-  /** False if the write changed nothing. */
-  readonly changed: boolean;
-  /**
-   * The epoch of the deployment's Raft group. Together, `epoch` and the log index `index` identify the
-   * committed write.
-   */
-  readonly epoch: number;
-  readonly index: number;
-  /** For jobs: the number of the run that this write started or stopped. */
-  readonly run?: number;
-  /** Warnings and remarks for the user, such as that two nodes tolerate no failure. */
-  readonly notes: readonly string[];
-  /** The commands that the notes suggest, in structured form. */
-  readonly helps?: readonly Advice[];
-}
 
 export interface WaitingClient {
   /**

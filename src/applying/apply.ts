@@ -58,7 +58,8 @@ export async function apply(
     return { ...nothingWritten, refusals: [error], isCutOff: true, left: [] };
   });
   await recorder?.finish(written);
-  return { ...written, releases, warnings };
+  const unconfirmed = written.writes.flatMap((one) => (one.kind === "deployment" && one.unconfirmed) || []);
+  return { ...written, refusals: [...written.refusals, ...unconfirmed], releases, warnings };
 }
 
 async function applyWithRetries(

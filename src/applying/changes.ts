@@ -64,6 +64,8 @@ export interface DeploymentWrite {
   readonly key: Key;
   readonly volume?: VolumeSummary;
   readonly response: WriteResponse;
+  /** The error that names the machines whose ingress has not confirmed the restrictions. */
+  readonly unconfirmed?: Error;
   /** Set if the deployment is a job. */
   readonly job?: JobSpec | undefined;
   /** Notes in addition to those in the response. */

@@ -235,6 +235,8 @@ export interface DeploymentView {
    * A dependency has exited or failed permanently, and will not reach its condition without intervention.
    */
   readonly awaitsInVain?: true;
+  /** An ingress has not confirmed the restrictions of the hosts yet. */
+  readonly isUnconfirmed?: true;
   /** The discarded changes that no user has dealt with, oldest first. */
   readonly conflicts?: readonly (Omit<Conflict, "cause"> & { readonly cause: string })[];
   /**

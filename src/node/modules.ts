@@ -11,6 +11,8 @@ import { withRecentAwards } from "./cohorts/recent-awards.ts";
 import { freeOf, smallBlockPromisesMax } from "../core/placement/promise-table.ts";
 import { createRng } from "../core/rng.ts";
 import type { CohortRecord } from "../model/cohort/cohort-record.ts";
+import { deploymentName } from "../model/deployment/spec.ts";
+import { ingressName } from "../model/ingress/status.ts";
 import type { Address } from "../ports/transport.ts";
 import { wantedLeaseMs } from "./promises/leases/lease-duration.ts";
 import { leaseRequests } from "./promises/leases/lease-requests.ts";
@@ -536,6 +538,10 @@ export class Modules {
       endpointsDriver: this.endpointsDriver,
       fleetPrefix: this.#options.fleetPrefix,
       isCutOff: (node) => this.network?.isCutOff(node) ?? membership.isCutOff(node),
+      runsIngress: () =>
+        this.promiseTable
+          .entries()
+          .some(({ terms, report }) => deploymentName(terms) === ingressName && report.phase !== "stopped"),
       stores: this.stores.route,
       nodes: (members) => requests.fleet.nodes(members),
       namespaceViews: async () => namespaces.list(),

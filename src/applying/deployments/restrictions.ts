@@ -7,7 +7,7 @@ import {
   openingProblem,
   withRestrictionsOf,
 } from "../../model/ingress/restrictions.ts";
-import { hasCode, ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
+import { hasCode, ignoreRefusal, isUnconfirmed, ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { changesTemplate, type MovedTags } from "./moved-tags.ts";
 import type { Sequence } from "./sequence.ts";
@@ -41,15 +41,22 @@ export async function refuseOpenings(client: MusterClient, change: Change): Prom
   }
 }
 
-/** Adds the restrictions of `specs` to the deployments that an apply changes or prunes only after a wait. */
+/**
+ * Adds the restrictions of `specs` to the deployments that an apply changes or prunes only after a wait. Returns
+ * the errors about silent ingresses.
+ */
 export async function restrictAhead(
   client: MusterClient,
   delayed: readonly DeploymentView[],
   specs: readonly DeploymentSpec[],
-): Promise<void> {
+): Promise<readonly unknown[]> {
+  const unconfirmed: unknown[] = [];
   for (const view of delayed) {
     const spec = withRestrictionsOf(view.spec, formerHostsOf(view.spec, specs, []));
-    if (spec !== view.spec)
-      await client.declare(spec, { createOnly: false, basis: view, pins: view.pins ?? [] });
+    if (spec !== view.spec || view.isUnconfirmed === true)
+      await client
+        .declare(spec, { createOnly: false, basis: view, pins: view.pins ?? [] })
+        .catch((error: unknown) => (isUnconfirmed(error) ? unconfirmed.push(error) : ignoreRefusal(error)));
   }
+  return unconfirmed;
 }

@@ -20,7 +20,7 @@ export interface SyncStatus {
   /**
    * How the deployment in the fleet compares with its declaration.
    * - `other-fields`: the template is the same, but other fields differ, or a failed update that was reverted
-   *   is still reported.
+   *   is still reported, or an ingress has not confirmed the restrictions.
    * - `held`: the declared version waits for the deployments in its `after` list.
    * - `unknown`: the deployment's leader does not respond.
    */
@@ -58,7 +58,7 @@ export async function syncStatusOf(
     version,
     has: isOther
       ? "other-version"
-      : action === "none" && !isReverted(view, version)
+      : action === "none" && !isReverted(view, version) && view.isUnconfirmed !== true
         ? "same"
         : "other-fields",
     fields: fields.map(({ path }) => path),

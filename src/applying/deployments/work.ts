@@ -4,17 +4,15 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { missingObjects, type Declared } from "../declared.ts";
 import type { ApplyOptions, AreRunning, PendingChange, Work } from "../kind.ts";
 import { handOver, handoverOf, blockedErrors } from "./handover.ts";
-import { sleep } from "../../client/sleep.ts";
-import { addsRestriction } from "../../model/ingress/restrictions.ts";
 import { restrictAhead } from "./restrictions.ts";
-import { HostMoves, hostMovesOf, propagationMs } from "./host-moves.ts";
+import { HostMoves, hostMovesOf } from "./host-moves.ts";
 import { withMountSources } from "./mount-sources.ts";
 import { tagNotes } from "./moved-tags.ts";
 import { survey, type Survey } from "./survey.ts";
 import { pathsToCreate } from "./existing-specs.ts";
-import { deletion } from "./writes.ts";
+import { deletion, orUnconfirmed } from "./writes.ts";
 import type { DeclaredOrder } from "../../model/deployment/update-order.ts";
-import { joined, writeEach, type SeveralWrites } from "../batch-writes.ts";
+import { joined, nothingWritten, writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
 import { asDeclared, changeOf, isOtherVersion, planFrom } from "./plan.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
@@ -57,8 +55,10 @@ export async function workOfDeployments(
     const tags = tagsOf(spec);
     const missing = pathsToCreate(declared.composed?.missing ?? [], spec, there);
     const pins = order.runsAgain ? await pinsToRunAgain(client, found, spec) : tags.pins;
-    const response = await withMountSources(spec, missing, () =>
-      send(moves.current(spec), { createOnly: false, pins, sharers: found.sharers(spec), ...order }),
+    const { response, ...unconfirmed } = await withMountSources(spec, missing, () =>
+      orUnconfirmed(
+        send(moves.current(spec), { createOnly: false, pins, sharers: found.sharers(spec), ...order }),
+      ),
     );
     const view = found.views.get(deploymentName(spec));
     const edits =
@@ -72,6 +72,7 @@ export async function workOfDeployments(
         spec,
         found.views.get(deploymentName(spec))?.spec,
       ),
+      ...unconfirmed,
       job: spec.job,
       ...volumeSummary(spec),
       ...missingObjects(declared, spec),
@@ -118,11 +119,8 @@ export async function workOfDeployments(
       for (const namespace of new Set(repeated.map((spec) => spec.namespace)))
         await dropReplacedRuns(client, namespace).catch(ignoreRefusal);
       const delayed = last.flatMap((spec) => found.views.get(deploymentName(spec)) ?? []);
-      await restrictAhead(client, [...delayed, ...(facts.isPruning ? left : [])], specs).catch(ignoreRefusal);
-      // A host that gains a restriction must have it when the apply returns.
-      if (specs.some((spec) => addsRestriction(found.views.get(deploymentName(spec))?.spec, spec)))
-        await sleep(propagationMs);
-      const done = await moves.complete(written, write);
+      const refusals = await restrictAhead(client, [...delayed, ...(facts.isPruning ? left : [])], specs);
+      const done = joined(await moves.complete(written, write), { ...nothingWritten, refusals });
       if (!facts.isPruning || done.refusals.length > 0) return done;
       return joined(done, await writeEach(claimUsers, (view) => deletion(client, view)));
     },

@@ -154,7 +154,9 @@ function changesToDeclare(
   // Declaring a failed Job would run it again. The reconciliation after the apply updates it.
   return all.filter(
     ({ key, before, isWritten }) =>
-      isWritten || (names.has(key.name) && !(key.kind === "Job" && before && hasFailed(before))),
+      isWritten ||
+      before?.isUnconfirmed === true ||
+      (names.has(key.name) && !(key.kind === "Job" && before && hasFailed(before))),
   );
 }
 

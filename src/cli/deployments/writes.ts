@@ -8,6 +8,7 @@ import { kindOf } from "../../applying/kinds.ts";
 import { nothingWritten, type SeveralWrites } from "../../applying/batch-writes.ts";
 import { waitForAll, type Arrived, type Waited } from "../../applying/waiting.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
+import { isUnconfirmed } from "../../model/problems/problem.ts";
 import { withoutControlChars } from "../../model/sanitize.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { SeveralFailures } from "../terminal/failure.ts";
@@ -90,7 +91,7 @@ export async function showWrites(
   const undos = (flags.undoCommands ?? []).map(
     (command) => `the release may be partly applied; ${command} undoes all of it`,
   );
-  if (flags.json !== true && failures.length > 0)
+  if (flags.json !== true && !failures.every(isUnconfirmed))
     for (const note of undos.length > 0 ? undos : arrived.flatMap(updatedDeployment).map(formatKeptUpdate))
       await context.console.writeError(withoutControlChars(`note: ${note}\n`));
   if (flags.json !== true && untried.length > 0)

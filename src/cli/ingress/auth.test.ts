@@ -1,7 +1,6 @@
-/** The output of `ps` and `apply` for hosts with `auth`. */
+/** The output of `ps` and `inspect` for hosts with `auth`. */
 import { afterAll, expect, test } from "bun:test";
 import { createMemoryNode } from "../../../test/memory-node.ts";
-import { propagationMs } from "../../applying/deployments/host-moves.ts";
 
 const node = await createMemoryNode();
 afterAll(() => node.close());
@@ -37,11 +36,4 @@ test.each([
   await expectBlocked(false);
   await run(`scale ${service} 0 --wait`);
   await expectBlocked(true);
-});
-
-test("apply gives the ingress time to enforce a new auth", async () => {
-  await run("apply -n gain -f - --wait", wiki([site]));
-  const beganMs = performance.now();
-  await run("apply -n gain -f - --wait", wiki([{ ...site, auth }]));
-  expect(performance.now() - beganMs).toBeGreaterThanOrEqual(propagationMs);
 });

@@ -5,6 +5,7 @@
 import type { Cause } from "../../model/causes/cause.ts";
 import { type LeaseDuration, leaseMs } from "../../model/cohort/lease.ts";
 import type { Conflict } from "../../model/cohort/conflict.ts";
+import type { WriteResponse } from "../../model/cohort/write-response.ts";
 import type { Locks } from "../../model/storage/lock.ts";
 import { activeRuns, type JobState } from "../../model/jobs/job-state.ts";
 import type { Advice } from "../../model/problems/advice.ts";
@@ -79,23 +80,10 @@ export interface PromiseRecord {
   readonly containers: readonly ContainerReport[];
 }
 
-/** The response to a write, with the same fields as the API's response. */
-export interface WriteReceipt {
-  readonly deployment: DeploymentId;
-  readonly templateHash: string;
-  readonly desired: number;
-  /** False if the deployment was already in the requested state. */
-  readonly changed: boolean;
-  readonly epoch: number;
-  readonly index: number;
-  /** Number of the run that the request started or ended. */
-  readonly run?: number;
+/** `notes` is empty in the replicated state. The leader adds notes when it replies. */
+export interface WriteReceipt extends WriteResponse {
   /** For a store, the version of the value. */
   readonly version?: number;
-  /** Empty in the replicated state. The leader adds notes when it replies. */
-  readonly notes: readonly string[];
-  /** The commands that the notes suggest, as data. */
-  readonly helps?: readonly Advice[];
 }
 
 export type RequestOutcome = Outcome<WriteReceipt, Problem>;
@@ -219,6 +207,8 @@ export interface CohortState {
   readonly relations: Relations | undefined;
   /** The conflicts that no user has dealt with, oldest first. Undefined if there are none. */
   readonly conflicts?: readonly Conflict[];
+  /** The last declaration, until every ingress has confirmed the restrictions of its hosts. */
+  readonly unconfirmedIndex?: number;
   readonly unplaced: {
     readonly key: string;
     readonly reasons: readonly Cause[];
@@ -241,7 +231,7 @@ export function protocolOfState(state: CohortState): number {
   return Math.max(
     protocolOfSpec(spec),
     rollout?.isRecovered === true ? 7 : 0,
-    (state.unnamedData ?? state.conflicts) === undefined ? 0 : 7,
+    (state.unnamedData ?? state.conflicts ?? state.unconfirmedIndex) === undefined ? 0 : 7,
     ...activeRuns(state.job).map(({ settings }) => protocolOfJob(settings)),
     heldUpdate === undefined ? 0 : protocolOfSpec(heldUpdate.spec),
     ...templates.values().map(protocolOfTemplate),

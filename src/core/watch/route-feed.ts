@@ -44,6 +44,15 @@ export class RouteFeed {
     this.#pendingAck.set(route, n);
   }
 
+  /** Makes the next `set` queue the route even if it is unchanged, so that the client acks it again. */
+  resend(route: DeploymentName): void {
+    this.#versions.set(route, "");
+  }
+
+  isAcked(route: DeploymentName): boolean {
+    return !this.#pendingAck.has(route);
+  }
+
   take(): readonly RouteLine[] {
     const lines = [...this.#due.values()];
     this.#due.clear();

@@ -31,6 +31,7 @@ import {
 import { demandOf } from "../../model/quota/quota.ts";
 import { keepNewest } from "../../model/keep-newest.ts";
 import { dryRunChanges, checkRemoval } from "./dry-run.ts";
+import { isRestricting, writeRestrictions } from "./restrictions.ts";
 import { isOperatorOnly } from "./operator-workloads.ts";
 import { isReplaceable, ownedJobs } from "./job-settings.ts";
 import { Binder } from "../claims/bind.ts";
@@ -81,7 +82,8 @@ class FleetObjectStore implements ObjectStore {
   ): Promise<ObjectWrite> {
     if (key.kind === "Lease") return this.#leases.write(key, update, { dryRun });
     if (isWorkload(key) && !dryRun) await this.#awaitDeletion(key);
-    return this.#attempt(key, options, async (read, queue) => {
+    let restricting: PlannedChanges["deployments"] = [];
+    const written = await this.#attempt(key, options, async (read, queue) => {
       const snapshot = dryRun ? read : await this.#updateClaims(key, read, queue);
       const current = snapshot.get(key);
       const { isReleasePending, createdWorkloads } = queue;
@@ -112,9 +114,15 @@ class FleetObjectStore implements ObjectStore {
           snapshot.isOutdated = true;
           queue.writtenWorkloads.add(key.name);
         }
+        restricting = planned.deployments.filter((one) => one !== workload && isRestricting(one));
+        snapshot.isOutdated ||= restricting.length > 0;
+        const others = {
+          ...planned,
+          deployments: planned.deployments.filter((one) => !restricting.includes(one)),
+        };
         if (key.kind === "ConfigMap" || key.kind === "Secret")
-          await this.#updateStarting(planned, snapshot, queue);
-        if (context.isOperator) await this.#updateOperatorOnly(planned, snapshot);
+          await this.#updateStarting(others, snapshot, queue);
+        if (context.isOperator) await this.#updateOperatorOnly(others, snapshot);
       }
       const stored = document
         ? objectInDocument(document.spec)
@@ -124,6 +132,12 @@ class FleetObjectStore implements ObjectStore {
       const { diagnostics } = planned;
       return { stored: defined(stored, "the written object"), isCreated: current === undefined, diagnostics };
     });
+    // The object is stored, so an error must not repeat its write.
+    if (restricting.length > 0)
+      await this.#queueOf(documentKeyOf(key).namespace).run(() =>
+        writeRestrictions(this.#client, key, restricting),
+      );
+    return written;
   }
 
   delete(key: ObjectKey, options: DeleteOptions = {}): Promise<ObjectWrite | undefined> {

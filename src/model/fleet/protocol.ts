@@ -125,6 +125,11 @@ export function behindProblem(names: readonly string[]): Problem {
   };
 }
 
+export function restrictionProblem(behind: readonly string[]): Problem {
+  const message = `nothing was changed: a new restriction of a host needs a confirmation, which the earlier release on ${behind.join(", ")} cannot give`;
+  return { ...behindProblem(behind), message };
+}
+
 export function privatePortProblem({ name }: DeploymentSpec, behind: readonly string[]): Problem {
   const problem = behindProblem(behind);
   return { ...problem, message: `${name} has a private port, and ${problem.message}` };

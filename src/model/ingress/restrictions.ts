@@ -67,8 +67,12 @@ function routerOf(entries: readonly Entry[]): (host: string, place: string) => E
       .find((one) => (one.site.kind === "tls" ? place === one.place : place.startsWith(one.place)));
 }
 
+export function hasRestriction(spec: DeploymentSpec): boolean {
+  return hostItemsOf(spec).some((item) => fields.some((field) => field in item));
+}
+
 function gapsOf(guarded: DeploymentSpec, other: DeploymentSpec, isMissing: Comparison): readonly Gap[] {
-  if (!hostItemsOf(guarded).some((item) => fields.some((field) => field in item))) return [];
+  if (!hasRestriction(guarded)) return [];
   const [ours, theirs] = [entriesOf(guarded), entriesOf(other)];
   const [strictAt, weakAt, all] = [routerOf(ours), routerOf(theirs), [...ours, ...theirs]];
   const hosts = [...new Set(all.map(({ site }) => site.host))];

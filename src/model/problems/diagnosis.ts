@@ -177,7 +177,7 @@ export function problemsOfWatched(
     ...(isExplained || isComplete(view) ? [] : [problem({ kind: "changing" }, "time")]),
     ...ofCopies,
     ...problemsOfReports(deployment, view.replicas.filter(mayReport)),
-    ...closedHostProblems(view, around.nowMs),
+    ...hostProblems(view, around.nowMs),
     ...conflictProblems(view),
     ...view.replicas.flatMap((replica) => limitProblems(replica, around.nowMs)),
     ...view.replicas
@@ -231,8 +231,14 @@ function missingProblems({ outline: { missing }, job, desired }: Diagnosed): rea
   return [problem({ kind: "missing", missing, isStopped }, "attention", { kind: "apply-missing" })];
 }
 
-function closedHostProblems(view: Diagnosed, nowMs: number): readonly DeploymentProblem[] {
-  const found = unverifiedProblemOf(view);
+const unconfirmedProblem = {
+  id: "unconfirmed",
+  message: "an ingress has not confirmed the restrictions of the hosts, and may admit requests without them",
+  next: "apply again, which names the machine",
+};
+
+function hostProblems(view: Diagnosed, nowMs: number): readonly DeploymentProblem[] {
+  const found = view.isUnconfirmed === true ? unconfirmedProblem : unverifiedProblemOf(view);
   if (found === undefined) return [];
   const symptom = {
     kind: "reported",

@@ -1,5 +1,6 @@
 /** The API's error type: what is wrong, where, and what to do next. */
 import type { Advice } from "./advice.ts";
+import type { WriteResponse } from "../cohort/write-response.ts";
 import { ok, refused, type Outcome } from "../outcome.ts";
 
 export const problemCodes = [
@@ -46,8 +47,10 @@ export interface Problem {
   readonly isUnknownRoute?: true;
   /** A snapshot or a restore was refused or stopped for lack of disk space. */
   readonly lacksRoom?: true;
-  /** The change may have taken effect, or may still do so. After any other error of a write, it never will. */
+  /** The change may have taken effect, or may still do so. After an error without this field or `stored`, it never will. */
   readonly isOutcomeUnknown?: true;
+  /** The change is stored, but an ingress has not confirmed its restrictions. */
+  readonly stored?: WriteResponse;
 }
 
 /**
@@ -98,6 +101,11 @@ export function hasCode(error: unknown, ...codes: readonly ProblemCode[]): boole
 /** Returns whether a caught value is a `ProblemError` whose change may have taken effect. */
 export function hasUnknownOutcome(error: unknown): boolean {
   return error instanceof ProblemError && error.problem.isOutcomeUnknown === true;
+}
+
+/** Returns whether a caught value is the error of a stored change that an ingress has not confirmed. */
+export function isUnconfirmed(error: unknown): boolean {
+  return error instanceof ProblemError && error.problem.stored !== undefined;
 }
 
 /** A `catch` handler that rethrows every error except the problem `not-found`. */

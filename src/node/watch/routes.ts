@@ -6,7 +6,11 @@
  */
 import type { RoutesQuery } from "../../api/watch.ts";
 import { RouteFeed, type VersionedRoute } from "../../core/watch/route-feed.ts";
-import type { DeploymentId, DeploymentName, NodeId } from "../../model/ids.ts";
+import type { Version } from "../../core/endpoints/protocol.ts";
+import { deploymentOf, type DeploymentId, type DeploymentName, type NodeId } from "../../model/ids.ts";
+import { ingressName } from "../../model/ingress/status.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import type { Peers } from "../peers/peers.ts";
 import { usesCertificate } from "../../model/ingress/claims.ts";
 import type { DocumentKey } from "../../model/storage/document.ts";
 import { replicaAddress } from "../../model/network/address.ts";
@@ -45,6 +49,7 @@ const discoveryTimeoutMs = 5_000;
  */
 const numbersPerStream = 2 ** 32;
 const streamsMax = 2 ** 20;
+const confirmPollMs = 10;
 
 export interface RoutesPorts extends LeaderlessPorts {
   readonly clock: Clock;
@@ -57,6 +62,8 @@ export interface RoutesPorts extends LeaderlessPorts {
     "all" | "current" | "follow" | "unfollow" | "listenLast" | "doubtAbsenceOf" | "isConnecting"
   >;
   readonly fleetPrefix: string;
+  readonly peers: Pick<Peers, "handle">;
+  readonly runsIngress: () => boolean;
 }
 
 interface Reader {
@@ -93,6 +100,10 @@ export class Routes {
     this.#lastStream = Math.floor(ports.clock.wallMs()) % streamsMax;
     ports.endpointsDriver.listenLast((followed) => this.#changed(followed));
     ports.endpointsDriver.doubtAbsenceOf((deployment, read) => this.#isAbsenceUncertain(deployment, read));
+    ports.discovery.serve(methods.confirmRoute, ({ isConfirmed }) => !isConfirmed);
+    ports.peers.handle(methods.confirmRoute, async (_, write) => ({
+      isConfirmed: await this.#confirm(write),
+    }));
   }
 
   get size(): number {
@@ -171,6 +182,31 @@ export class Routes {
   close(closeReason: Problem): void {
     this.#closeReason = closeReason;
     for (const { leave } of this.#readers.values()) leave();
+  }
+
+  /**
+   * Resolves to true once this node's ingress has acked the route of the log entry `index`, or a later route. The
+   * route is sent again, because a resumed stream says which routes the client has received, not which it has applied.
+   */
+  async #confirm({ group, index }: Version): Promise<boolean> {
+    const { clock, endpointsDriver, runsIngress } = this.#ports;
+    const asked = new Set<Reader>();
+    for (const endAt = clock.now() + ackTimeoutMs; clock.now() < endAt; await pause(clock, confirmPollMs)) {
+      const followed = endpointsDriver.current(deploymentOf(group));
+      const readers = [...this.#readers.values()].filter(({ program }) => program === ingressName);
+      const hasIngress = readers.length > 0 || runsIngress();
+      if (followed?.endpoints === undefined && !hasIngress) return true;
+      // An ingress that starts later would get an outdated listing.
+      if (followed?.endpoints?.group !== group || followed.endpoints.index < index) continue;
+      const name = deploymentName(followed.endpoints);
+      for (const reader of readers.filter((one) => !asked.has(one))) {
+        reader.feed.resend(name);
+        if (this.#updateRoute(reader, followed, this.#machines()) !== undefined) asked.add(reader);
+      }
+      const isAcked = (reader: Reader): boolean => asked.has(reader) && reader.feed.isAcked(name);
+      if (readers.length > 0 ? readers.every(isAcked) : !hasIngress) return true;
+    }
+    return false;
   }
 
   /**

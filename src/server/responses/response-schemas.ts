@@ -90,6 +90,18 @@ const rules: ViewRules = {
   helps,
 };
 
+const write: Checked<WriteResponse> = strictObject({
+  deployment: string(),
+  templateHash: string(),
+  desired: count,
+  changed: described(boolean(), "False if the deployment already matched the request."),
+  epoch: count,
+  index: count,
+  notes: texts,
+  run: exactOptional(described(count, "For a job, the run that this write started or stopped.")),
+  helps: exactOptional(helps),
+});
+
 const problem: Checked<Problem> = strictObject({
   code: picklist(problemCodes),
   message: string(),
@@ -111,21 +123,10 @@ const problem: Checked<Problem> = strictObject({
   isOutcomeUnknown: exactOptional(
     described(literal(true), "The change may have been applied, or may still take effect."),
   ),
+  stored: exactOptional(described(write, "The change is stored, but an ingress has not confirmed it.")),
 });
 
 const empty = strictObject({});
-
-const write: Checked<WriteResponse> = strictObject({
-  deployment: string(),
-  templateHash: string(),
-  desired: count,
-  changed: described(boolean(), "False if the deployment already matched the request."),
-  epoch: count,
-  index: count,
-  notes: texts,
-  run: exactOptional(described(count, "For a job, the run that this write started or stopped.")),
-  helps: exactOptional(helps),
-});
 
 const deployment: Checked<DiagnosedDeployment> = strictObject({
   ...deploymentFieldsOf(rules),

@@ -106,7 +106,9 @@ const declareChange = {
   keepsRunning: v.exactOptional(v.literal(true)),
   keepsVersion: v.exactOptional(v.literal(true)),
   endsFailure: v.exactOptional(v.literal(true)),
+  isUnconfirmed: v.exactOptional(v.literal(true)),
 };
+const confirmedChange = { kind: v.literal("confirmed"), index: countSchema };
 const scaleChange = {
   kind: v.literal("scale"),
   ...confinement,
@@ -268,6 +270,7 @@ export const userChangeSchema = v.variant("kind", [
   v.object(keepCopyChange),
   v.object(replaceReplicaChange),
   v.object(reserveStopChange),
+  v.object(confirmedChange),
   v.object(storageChange),
   v.object(undoChange),
   v.object(configsChange),
@@ -293,6 +296,7 @@ export const cohortCommandSchema = byKind([
   v.object({ ...keepCopyChange, ...request }),
   v.object({ ...replaceReplicaChange, ...request }),
   v.object({ ...reserveStopChange, ...request }),
+  v.object({ ...confirmedChange, ...request }),
   v.object({ ...storageChange, ...request }),
   v.object({ ...undoChange, ...request }),
   v.object({ ...configsChange, ...request }),
@@ -458,6 +462,7 @@ export const receiptSchema = v.object({
   index: countSchema,
   run: v.exactOptional(countSchema),
   version: v.exactOptional(countSchema),
+  isUnconfirmed: v.exactOptional(v.literal(true)),
   notes: v.array(messageSchema),
   helps: v.exactOptional(helpsSchema),
 });
@@ -566,6 +571,7 @@ export const cohortStateSchema = v.object({
   job: v.exactOptional(jobStateSchema),
   store: v.exactOptional(storeStateSchema),
   conflicts: v.exactOptional(v.array(v.object(conflictFields))),
+  unconfirmedIndex: v.exactOptional(countSchema),
   unplaced: v.object(unplaced),
   history: v.array(historyEventSchema),
   historyCount: countSchema,

@@ -72,6 +72,7 @@ export const timings: Readonly<Record<keyof typeof methods, Timing>> = {
   confirmLock: "none",
   cohortOf: "none",
   offNodes: "none",
+  confirmRoute: "none",
   dismissConflict: "none",
   acknowledge: "none",
   abandon: "none",

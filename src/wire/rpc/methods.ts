@@ -529,6 +529,12 @@ export const methods = {
     request: confirmationSchema,
     response: v.object({ newer: v.exactOptional(confirmationSchema) }),
   },
+  /** Waits until the receiver's ingress, if it has one, has applied the cohort's log up to `index`. */
+  confirmRoute: {
+    name: "routes.confirm",
+    request: v.object({ group: groupIdSchema, index: countSchema }),
+    response: v.object({ isConfirmed: v.boolean() }),
+  },
   /** Ends the receiver's warning about the discarded changes of `NAMESPACE/NAME`. */
   dismissConflict: {
     name: "fleet.dismiss-conflict",

@@ -337,6 +337,7 @@ export function deploymentFieldsOf(is: ViewRules) {
     ),
     job: optional(jobViewOf(is)),
     scale: optional(scaleViewOf(is)),
+    isUnconfirmed: optional(described(v.literal(true), "An ingress has not confirmed the restrictions yet.")),
     conflicts: optional(
       described(
         v.array(is.object({ atMs: is.count, cause: text, helps: is.helps })),

@@ -53,6 +53,8 @@ export class Driver {
    */
   #trialSize = Infinity;
   #isBroken = false;
+  /** An old worker has not responded, so it may still apply earlier restrictions to its keep-alive connections. */
+  #hasStaleWorker = false;
   #dueMs: number | undefined;
   #earliestMs = 0;
   #loaded: readonly Certificate[] = [];
@@ -104,7 +106,7 @@ export class Driver {
       const message =
         "HAProxy rejected the new configuration and still serves the previous one; see its log for the reason";
       this.fault = this.#isBroken ? { kind: "reload", message } : undefined;
-      return isApplied;
+      return isApplied && !this.#hasStaleWorker;
     } catch (error) {
       this.servers = [];
       this.fault = { kind: "silent", message: `HAProxy is not accepting changes: ${errorMessage(error)}` };
@@ -164,12 +166,15 @@ export class Driver {
     const unloaded = isEmpty ? wanted.certificates.slice(1) : await this.#load(send, wanted);
     if (!isEmpty) await this.#runSteps(send, steps);
     this.homes = new Map([...steps.workerBackends].map(([{ name }, workerBackend]) => [name, workerBackend]));
-    // Forget old entries, then drain the old workers. Errors are ignored (`allSettled`), because an old
+    // Forget old entries, then drain the old workers. An error is no fault (`allSettled`), because an old
     // worker may exit at any time.
     this.#endedMs = new Map(
       [...this.#endedMs].filter(([, atMs]) => performance.now() - atMs < 10 * lingerMs),
     );
-    await Promise.allSettled(old.map((pid) => this.#drainOldWorker(this.#senderFor(pid), wanted)));
+    const drains = await Promise.allSettled(
+      old.map((pid) => this.#drainOldWorker(this.#senderFor(pid), wanted)),
+    );
+    this.#hasStaleWorker = drains.some(({ status }) => status === "rejected");
     const isOpen = (name: string): boolean => !this.#refused.has(name);
     const files = unloaded.map(({ file }) => file);
     const names = wanted.backends.filter(({ name, isPlain }) => !isPlain && !worker.backends.has(name));

@@ -8,7 +8,7 @@ import { undoRelease } from "../../../applying/releases/undo.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { WaitOptions } from "../../../client/waiting/wait.ts";
-import { withNext } from "../../../model/problems/problem.ts";
+import { isUnconfirmed, withNext } from "../../../model/problems/problem.ts";
 import { withoutControlChars } from "../../../model/sanitize.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { reportsOf, SeveralFailures, usageFailure } from "../../terminal/failure.ts";
@@ -92,7 +92,8 @@ export async function applyAtomically(
       : applied,
   );
   const { releases, refusals, writes } = applied;
-  failures.push(...refusals);
+  // A silent ingress fails the command, but is no reason to undo the release.
+  failures.push(...refusals.filter((one) => !isUnconfirmed(one)));
   if (failures.length === 0 && releases.length > 0) await noteDeadlines();
   if (failures.length === 0 && (await succeeds((wait) => waitForReleases(client, releases, wait, polls))))
     return applied;

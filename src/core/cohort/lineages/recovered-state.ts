@@ -83,6 +83,7 @@ export function recoveredState(left: CohortState, params: RecoveryParams): Cohor
     steward: lead,
     stewardTerm: bootstrapTerm,
     index: bootstrapIndex,
+    ...(left.unconfirmedIndex !== undefined && { unconfirmedIndex: bootstrapIndex }),
     charterVersion: 1,
     nextOrdinal: 1,
     job: jobRecovered(left, atMs),

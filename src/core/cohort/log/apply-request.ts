@@ -77,6 +77,9 @@ export function applyRequest(draft: Draft, change: UserChange & RequestStamp): v
     if (change.kind === "met") dropUpdate(draft, causeText("changed-elsewhere", { where: "partition" }));
     applySpec(draft, { ...draft.spec, programs: change.restricted }, draft.templateHash);
   }
+  if (change.kind === "declare") draft.unconfirmedIndex = change.isUnconfirmed && draft.index;
+  if (change.kind === "declare" && change.isUnconfirmed)
+    draft.requests.set(requestId, ok({ ...response.value, isUnconfirmed: true }));
   if (change.endsConflicts === true) draft.conflicts = undefined;
   if (change.restatesSpec === true && !response.value.changed) {
     draft.specVersion += 1;
@@ -115,6 +118,10 @@ function responseTo(draft: Draft, change: UserChange & RequestStamp): RequestOut
   if (change.kind === "met") {
     applyLineageMerge(draft, change);
     return receipt(draft, true);
+  }
+  if (change.kind === "confirmed") {
+    if (draft.unconfirmedIndex === change.index) draft.unconfirmedIndex = undefined;
+    return receipt(draft, false);
   }
   if (change.kind === "storage") return receipt(draft, applyStorage(draft, change));
   if (change.kind === "hold") {

@@ -67,6 +67,7 @@ export function applyCommand(
     case "keep-copy":
     case "replace-replica":
     case "reserve-stop":
+    case "confirmed":
     case "storage":
     case "configs":
     case "undo":

@@ -88,7 +88,11 @@ type RequestedChange =
       readonly keepsVersion?: true;
       /** Added by the leader: stop reporting the last rollback. */
       readonly endsFailure?: true;
+      /** Added by the leader's node: the ingresses must confirm the restrictions of the hosts. */
+      readonly isUnconfirmed?: true;
     })
+  /** Sent by a node: every ingress has applied the declaration at `index`. */
+  | { readonly kind: "confirmed"; readonly index: number }
   /** The leader adds `keepsRunning`: when scaling down, remove replicas that are not running first. */
   | { readonly kind: "scale"; readonly replicas: number; readonly keepsRunning?: true }
   /** Replaces all replicas as in a rolling update, without changing the spec. */

@@ -67,6 +67,7 @@ export interface Draft {
   pins: CohortState["pins"];
   relations: CohortState["relations"];
   conflicts: CohortState["conflicts"];
+  unconfirmedIndex: CohortState["unconfirmedIndex"];
   job: CohortState["job"];
   store: CohortState["store"];
   readonly promises: Map<PromiseId, PromiseRecord>;
@@ -125,6 +126,7 @@ export function openDraft(
     pins: base.pins,
     relations: base.relations,
     conflicts: base.conflicts,
+    unconfirmedIndex: base.unconfirmedIndex,
     job: base.job,
     store: base.store,
     promises: new Map(base.promises),
@@ -212,7 +214,7 @@ export function closeDraft(draft: Draft): CohortState {
     replacements: draft.replacements,
     rollout: draft.rollout,
     relations: draft.relations,
-    ...omitUndefined({ conflicts: draft.conflicts }),
+    ...omitUndefined({ conflicts: draft.conflicts, unconfirmedIndex: draft.unconfirmedIndex }),
     job: draft.job,
     ...(draft.store === undefined || draft.status !== "active" ? {} : { store: draft.store }),
     history: history.length === 0 ? base.history : [...base.history, ...history].slice(-historyMax),

@@ -9,6 +9,7 @@
  * - `restricted` in leader/restriction-checks.test.ts
  * - `fencesByEpoch` in locks/apply-locks.test.ts
  * - `keepsCurrent` and `staysCurrent` in storage/copies.test.ts
+ * - `isUnconfirmed` in sim/network/restrictions.test.ts
  */
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";

@@ -271,6 +271,7 @@ export function deploymentView(
       isUp: (node) => mayRespond(fleet, node),
     }),
     ...omitUndefined({ imageCopies, wait, conflicts: state.conflicts }),
+    ...(state.unconfirmedIndex !== undefined && { isUnconfirmed: true }),
     unplaced: state.unplaced.reasons,
     ...(obstacles === undefined ? {} : { obstacles, why: unschedulableReasonsOf(state, obstacles, fleet) }),
     ...helpsField(helps),

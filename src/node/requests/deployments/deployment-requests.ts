@@ -82,6 +82,7 @@ import type { CsiVolumesApi } from "../volumes/with-csi.ts";
 import { deleteLost, isLost } from "./lost-deployment.ts";
 import { placementProblem } from "./placement-check.ts";
 import { verifyEvents } from "./history-requests.ts";
+import { IngressConfirmation, type IngressConfirmationPorts } from "./ingress-confirmation.ts";
 import { noLeader } from "./no-leader.ts";
 import type { KeepCopyRequest } from "../../../api/volumes.ts";
 import { keepCopy, verifyCopies } from "../volumes/verify-requests.ts";
@@ -122,7 +123,7 @@ interface OwnPorts
   readonly keyring: Pick<Keyring, "isForgotten">;
 }
 
-export type DeploymentRequestsPorts = OwnPorts & Omit<AdmissionPorts, "viewOf">;
+export type DeploymentRequestsPorts = OwnPorts & Omit<AdmissionPorts, "viewOf"> & IngressConfirmationPorts;
 
 type Written = Outcome<WriteResponse, Problem>;
 
@@ -136,6 +137,7 @@ export class DeploymentRequests implements DeploymentsApi {
   readonly dataAbandonment: DataAbandonment;
   readonly gate: QuotaGate;
   readonly #admission: Admission;
+  readonly #confirmation: IngressConfirmation;
   readonly #ports: DeploymentRequestsPorts & TagsPorts;
   readonly #reads: DeploymentReads;
   /**
@@ -165,10 +167,19 @@ export class DeploymentRequests implements DeploymentsApi {
     const viewOf = (record: CohortRecord) => this.#reads.read(record);
     this.gate = new QuotaGate({ ...ports, viewOf });
     this.#admission = new Admission({ ...ports, viewOf }, this.gate);
+    this.#confirmation = new IngressConfirmation(ports, this);
   }
 
-  declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Written> {
-    return this.#withDeadline(spec, options, (timed) => this.#admitAndDeclare(spec, timed));
+  async declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Written> {
+    const written = await this.#withDeadline(spec, options, (timed) => this.#admitAndDeclare(spec, timed));
+    if (!written.ok || written.value.isUnconfirmed !== true) return written;
+    const { isUnconfirmed: _isUnconfirmed, ...stored } = written.value;
+    const problem = await this.#confirmation.confirm(
+      spec,
+      (await this.#liveRecordOf(spec))?.group,
+      stored.index,
+    );
+    return problem === undefined ? ok(stored) : refused({ ...problem, stored });
   }
 
   async #admitAndDeclare(declared: DeploymentSpec, options: WithDeadline<DeclareOptions>): Promise<Written> {

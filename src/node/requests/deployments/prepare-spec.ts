@@ -17,6 +17,8 @@ import type { WithDeadline } from "../../cohorts/routing/write-deadline.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { withStoredReach } from "./stored-reach.ts";
 import { unlistedPortProblem } from "../../../model/network/endpoint-access.ts";
+import { restrictionProblem } from "../../../model/fleet/protocol.ts";
+import { addsRestriction } from "../../../model/ingress/restrictions.ts";
 import { withAdmittedExposure } from "./spec-acceptance.ts";
 
 type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kind" | "createOnly">;
@@ -40,6 +42,9 @@ export async function prepareSpec(
   if (denial !== undefined) return refused(denial);
   const split = current === "unread" ? undefined : splitProblem(declared, held);
   if (split !== undefined) return refused(split);
+  // A leader with protocol 6 would skip the confirmation.
+  const behind = ports.discovery.behind(7);
+  if (behind.length > 0 && addsRestriction(held?.spec, declared)) return refused(restrictionProblem(behind));
   const seal = reusingCiphertexts(ports.seal, declared, held);
   const sealed = sealedSpec(declared, omitsContent(declared) ? held?.spec : undefined, seal, options);
   if (!sealed.ok) return sealed;
