@@ -5,6 +5,9 @@
  */
 import { isDeposedBy, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { deploymentOf, type DeploymentId, type GroupId, type NodeId } from "../../model/ids.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
+import { openedPlaces } from "../../model/ingress/restrictions.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { keepNewest } from "../../model/keep-newest.ts";
 import type { Instant } from "../machine.ts";
@@ -143,6 +146,7 @@ export class Subscriber {
   /**
    * Returns whether a winning lineage's listing must wait, because it would withdraw the only routes. The replicas of
    * the losing lineage keep running until the winner has adopted them (R2 in docs/internals/protocols/bootstrap.md).
+   * A listing also waits if it would open a host, because the merge adds the losing lineage's restrictions.
    */
   #awaitsAdoption(watch: Watch, next: Listing, now: Instant): boolean {
     const known = watch.listing;
@@ -150,7 +154,8 @@ export class Subscriber {
     const hasRoute = ({ endpoints }: Listing): boolean =>
       endpoints.replicas.some(({ node }) => this.#nodes.has(node));
     const endsAt = watch.adoptionEndsAt ?? now + this.#options.adoptionMs;
-    const awaits = !next.isOver && hasRoute(known) && !hasRoute(next) && now < endsAt;
+    const opensHost = openedPlaces(specOf(known), specOf(next)).length > 0;
+    const awaits = !next.isOver && ((hasRoute(known) && !hasRoute(next)) || opensHost) && now < endsAt;
     watch.adoptionEndsAt = awaits ? endsAt : undefined;
     return awaits;
   }
@@ -341,6 +346,11 @@ export class Subscriber {
   #send(to: NodeId, message: EndpointsMessage): void {
     this.#effects.push({ kind: "send", to: [to], message });
   }
+}
+
+/** Returns as much of the deployment's spec as its hosts need. */
+function specOf({ endpoints: { namespace, name, ports, programs = {} } }: Listing): DeploymentSpec {
+  return { namespace, name, replicas: 0, programs, template: singleContainer({ image: "", ports }) };
 }
 
 /** Returns the listing's endpoints, or undefined if the deployment is deleted. */
