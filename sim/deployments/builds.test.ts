@@ -8,7 +8,9 @@ import type { ContainerTemplate, DeploymentSpec } from "../../src/model/deployme
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { undeclaredVersion } from "../../src/model/deployment/update-order.ts";
 import { errorMessage } from "../../src/model/error-message.ts";
+import { oldestProtocol, protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { pinnedReference, type Pin } from "../../src/model/images/pin.ts";
+import { loadsPerTag } from "../../src/node/images/loaded/load-index.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pushBuild } from "../workloads/moving-tags.ts";
 import { lanLink, World } from "../world/world.ts";
@@ -22,9 +24,10 @@ afterEach(async () => {
 });
 
 /** Boots a fleet whose registry has build 0 of `web`. */
-async function fleet(nodes: number): Promise<void> {
+async function fleet(nodes: number, { hasOld = false } = {}): Promise<void> {
   world = new World({ seed: 1, nodes, link: lanLink, runtimeFailures: 0, log: logDefaults });
   pushBuild(world, "web", 0);
+  if (hasOld) world.node(nodes).protocolVersions = [oldestProtocol, oldestProtocol];
   await world.boot();
 }
 
@@ -41,9 +44,16 @@ const setSecret = (content: string) =>
   accepted(agent().configs.set({ ...key, kind: "secret" }, { content, again: false }, write()));
 const withSecret: Partial<ContainerTemplate> = { files: [{ path: "/key", mode: 0o400, from: "web" }] };
 
-async function load(number: number, { image = "web", build = true } = {}): Promise<Pin> {
+async function load(
+  number: number,
+  { image = "web", build = true, namespace = "shop", local = false } = {},
+): Promise<Pin> {
   const config = { ...world.registry.pull("web"), env: [`BUILD=${number}`] };
-  const events = agent().images.load(memoryArchive([{ reference: image, config }]), { build });
+  const events = agent().images.load(memoryArchive([{ reference: image, config }]), {
+    build,
+    namespace,
+    local,
+  });
   const last = (await done(Array.fromAsync(events))).findLast((event) => event.kind === "done");
   return { image, digest: defined(last, "the loaded image").image.digest, origin: "node" };
 }
@@ -239,4 +249,96 @@ test("a replaced build can be removed by its digest, unless a deployment runs it
   expect(await builds()).toBe("2");
   await remove();
   expect([await builds(), having(first).length]).toEqual(["2", 0]);
+});
+
+const staging = { namespace: "staging" };
+
+test.each([
+  ["its tag", () => declare({ pull: "never" })],
+  ["a pin", (pin: Pin) => declare({}, { pins: [pin] })],
+  ["its digest", (pin: Pin) => declare({ image: pinnedReference(pin) })],
+])("a namespace cannot run another one's load by %s, on any machine", async (_, deploy) => {
+  await fleet(4);
+  const pin = await load(1, { build: false, ...staging });
+  world.registry.isReachable = false;
+  await deploy(pin);
+  await accepted(agent().deployments.scale(key, 4, write()));
+  expect(await builds()).toBe("");
+  expect(JSON.stringify(await done(agent().deployments.inspect(key)))).toContain("image load -n shop -");
+  world.registry.isReachable = true;
+  await load(1, { build: false });
+  world.registry.isReachable = false;
+  await world.run(60_000);
+  expect(await builds()).toBe("1,1,1,1");
+});
+
+test("a local load serves only its namespace, and does not hide another one's load", async () => {
+  await fleet(1);
+  await load(1, { build: false });
+  await load(2, { build: false, local: true, ...staging });
+  await declare({});
+  await declare({}, {}, staging);
+  await declare({}, {}, { namespace: "third" });
+  expect((await builds()).split(",").toSorted()).toEqual(["0", "1", "2"]);
+});
+
+test("a shared image that was removed, and loaded again for one namespace, is no longer shared", async () => {
+  await fleet(2);
+  const pin = await load(1, { build: false, namespace: "*" });
+  await done(agent().images.remove("web"));
+  await load(1, { build: false, ...staging });
+  await declare({}, { pins: [pin] });
+  expect(await builds()).toBe("0");
+});
+
+test("other namespaces' builds neither displace a load nor survive a prune because of it", async () => {
+  await fleet(1);
+  await load(1, { build: false });
+  for (let number = 2; number < loadsPerTag + 4; number += 1) await load(number, staging);
+  await declare({});
+  expect(await builds()).toBe("1");
+  world.skip(3_600_000);
+  await world.run(30_000);
+  await prune();
+  expect(await done(agent().images.loaded())).toMatchObject([{ namespaces: ["shop"], loads: [{}] }]);
+  await restart();
+  expect(await builds()).toBe("1");
+});
+
+test("after the last machine's upgrade, a load belongs to the namespaces that use it", async () => {
+  await fleet(3, { hasOld: true });
+  const owners = async () =>
+    (await done(agent().images.loaded())).map(({ reference, namespaces }) => [reference, namespaces]);
+  await load(9, { image: "unused" });
+  await declare({}, { pins: [await load(1)] });
+  await declare({}, { pins: [await load(2)] }, staging);
+  expect([(await builds()).length, await owners()]).toEqual([
+    3,
+    [
+      ["web", undefined],
+      ["unused", undefined],
+    ],
+  ]);
+  world.killAgent(world.node(3));
+  world.node(3).protocolVersions = protocolVersions;
+  await world.startAgent(world.node(3));
+  await world.run(30_000);
+  expect(await owners()).toEqual([
+    ["web", ["staging"]],
+    ["web", ["shop"]],
+    ["unused", []],
+  ]);
+  await declare({}, {}, { namespace: "third" });
+  await accepted(agent().deployments.scale(key, 3, write()));
+  expect((await builds()).split(",").toSorted()).toEqual(["0", "1", "1", "1", "2"]);
+});
+
+test("a build without a namespace is refused before it is loaded", async () => {
+  await fleet(1);
+  const archive = memoryArchive([{ reference: "web", config: world.registry.pull("web") }]);
+  const loading = Array.fromAsync(agent().images.load(archive, { build: true })).catch(errorMessage);
+  expect([await done(loading), world.node(1).images.size]).toEqual([
+    expect.stringContaining("names none"),
+    0,
+  ]);
 });

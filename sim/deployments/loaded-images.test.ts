@@ -154,7 +154,10 @@ test.each<{ slow: string[]; limitMs: number }>([
     });
     await world.boot();
     const config = { entrypoint: ["/web"], command: [], workingDirectory: "/", user: "", env: [] };
-    const loading = agent().images.load(memoryArchive([{ reference: "web", config }]), { build: true });
+    const loading = agent().images.load(memoryArchive([{ reference: "web", config }]), {
+      build: true,
+      namespace: "default",
+    });
     const events = await world.settle(Array.fromAsync(loading), limitMs);
     const nodes = namesOf(world.nodes).filter((name) => !slow.includes(name));
     expect(events?.slice(-2)).toMatchObject([

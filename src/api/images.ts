@@ -24,6 +24,8 @@ export interface PruneOptions {
 
 export interface LoadOptions {
   readonly name?: string;
+  /** The namespace that may use the images, or `*` for all. The default is `default`, but a build must name one. */
+  readonly namespace?: string;
   /** Loads the images for this node alone. */
   readonly local?: boolean;
   /** The caller pins the images in its own deployments. Other deployments keep their images. */
@@ -36,11 +38,11 @@ export interface LoadOptions {
  */
 export interface ImagesApi {
   list(): Promise<readonly StoredImage[]>;
-  /** Lists the images that were loaded for the fleet. */
-  loaded(): Promise<readonly LoadedImage[]>;
+  /** Lists the images that were loaded for the fleet. With `namespaces`, omits those of other namespaces. */
+  loaded(namespaces?: readonly string[]): Promise<readonly LoadedImage[]>;
   inspect(reference: string): Promise<ImageDetails>;
   /**
-   * Queries the registry if this node does not have the image. With `namespaces`, ignores the private images of
+   * Queries the registry if this node does not have the image. With `namespaces`, ignores the private and loaded images of
    * other namespaces.
    */
   summary(reference: string, namespaces?: readonly string[]): Promise<ImageSummary>;

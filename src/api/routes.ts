@@ -60,7 +60,7 @@ import type {
   NodesQuery,
   DrainOptions,
 } from "./fleet.ts";
-import type { ImageEvent } from "./images.ts";
+import type { ImageEvent, LoadOptions } from "./images.ts";
 import type { TraceRequest } from "./network.ts";
 import type { StoreReadOptions } from "./stores.ts";
 import type { KeepCopyRequest, KeptCopyView, VerifyResponse, VolumeKey, VolumeNodes } from "./volumes.ts";
@@ -172,7 +172,7 @@ interface ImageRoutes {
   "GET /v1/images": Bare<readonly StoredImage[]>;
   "GET /v1/images/loaded": Bare<readonly LoadedImage[]>;
   "DELETE /v1/images": WithQuery<Reference, PruneReport>;
-  "GET /v1/images/ports": WithQuery<Reference, ImageSummary>;
+  "GET /v1/images/ports": WithQuery<Reference & { namespace?: string }, ImageSummary>;
   "GET /v1/images/details": WithQuery<Reference, ImageDetails>;
   "POST /v1/images/pull": WithBody<Reference & { pull: PullPolicy }, ImageEvents>;
   "POST /v1/images/tags": WithBody<
@@ -183,14 +183,8 @@ interface ImageRoutes {
     { blobs: readonly BlobId[]; image?: string },
     { missing: readonly string[] }
   >;
-  "POST /v1/images/load": WithBody<
-    { path: string; name?: string; local?: boolean; build?: boolean },
-    ImageEvents
-  >;
-  "POST /v1/images/upload": WithArchive<
-    { name?: string; local?: boolean; build?: boolean; zstd?: boolean },
-    ImageEvents
-  >;
+  "POST /v1/images/load": WithBody<LoadOptions & { path: string }, ImageEvents>;
+  "POST /v1/images/upload": WithArchive<LoadOptions & { zstd?: boolean }, ImageEvents>;
   "POST /v1/images/save": WithBody<{ references: readonly string[] }, AsyncIterable<Uint8Array>>;
   "POST /v1/images/push": WithBody<Reference & { destination?: string }, ImageEvents>;
   "POST /v1/images/prune": WithBody<{ all: boolean; loaded?: boolean }, PruneReport>;

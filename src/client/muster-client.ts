@@ -15,7 +15,7 @@ import type { PastUsageQuery } from "../model/usage/past-usage.ts";
 import type { LabelsAndTaintsChange } from "../model/fleet/labels-and-taints.ts";
 import type { HistoryEvent } from "../model/cohort/event.ts";
 import type { Pin } from "../model/images/pin.ts";
-import { ProblemError, type Problem } from "../model/problems/problem.ts";
+import { hasCode, ProblemError, type Problem } from "../model/problems/problem.ts";
 import type { Intent, Quota } from "../model/quota/quota.ts";
 import type { DeploymentSpec, PullPolicy } from "../model/deployment/spec.ts";
 import type { DownView } from "../model/views.ts";
@@ -560,8 +560,12 @@ export class MusterClient {
     return this.#json("GET /v1/images", {});
   }
 
-  imagePorts(reference: string) {
-    return this.#json("GET /v1/images/ports", { query: { reference } });
+  imagePorts(reference: string, namespace: string) {
+    return this.#json("GET /v1/images/ports", { query: { reference, namespace } }).catch((error: unknown) => {
+      // An agent with protocol 6 refuses `namespace`.
+      if (!hasCode(error, "invalid-request")) throw error;
+      return this.#json("GET /v1/images/ports", { query: { reference } });
+    });
   }
 
   image(reference: string) {

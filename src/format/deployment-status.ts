@@ -453,7 +453,7 @@ function formatAdvice(deployment: DeploymentName, advice: Advice): string {
     case "read-events":
       return `${command} shows what happened`;
     case "load-image":
-      return loadImageAdvice(advice.image).next;
+      return loadImageAdvice(advice.image, advice.namespace).next;
     case "remove-data":
       return `or abandon the data: ${formatCommand({ kind: "list-volumes" })} lists it, and ${command}${isHolderName(deployment) ? " --copy" : ""} on ${machine} removes it`;
     case "move-data":

@@ -39,8 +39,15 @@ export interface PeerSource {
   readonly nodes: readonly NodeId[];
   readonly isTagged: boolean;
   /** The nodes have pulled the image from a registry. Only the namespace of `access` may run a private image. */
-  readonly pulled?: { readonly isPrivate: boolean };
+  readonly pulled?: {
+    readonly isPrivate: boolean;
+    /** The digests of the manifests that the nodes offer. Undefined if a node with protocol 6 offers the image. */
+    readonly manifests?: readonly string[];
+  };
 }
+
+/** Returns the namespaces for which the fleet has loaded `NAME@DIGEST`, or undefined if it has no such load. */
+export type LoadedFor = (reference: string) => readonly string[] | undefined;
 
 export interface ImageStore {
   /** Returns the local image, if any. Never contacts a registry. */
@@ -95,6 +102,8 @@ export interface ImageStore {
    * then, no image counts as in use.
    */
   protect(inUse: () => ImageUse): void;
+  /** Registers the callback that adds to the images' `namespaces`. A copy of a loaded image has no others. */
+  grantLoads(loadedFor: LoadedFor): void;
   /**
    * While the callback returns true, device nodes in newly unpacked layers are replaced with empty files,
    * except for devices that any user may open. The replacement keeps users without the operator role from
@@ -124,6 +133,8 @@ export interface BlobRange {
   readonly digest: string;
   readonly offset: number;
   readonly length: number;
+  /** Set for a pull from a registry: the blob must be from one of these repositories, or public for `*`. */
+  readonly scopes?: readonly string[];
 }
 
 /** A blob that the store is downloading. Other nodes can already read its first `received` bytes. */
@@ -132,6 +143,8 @@ export interface PartialBlob {
   readonly size: number;
   /** The registry in the image's reference. */
   readonly registry: string;
+  /** `REGISTRY/REPOSITORY`. */
+  readonly repository: string;
   readonly received: number;
   append(chunk: Uint8Array): Promise<void>;
   /** Completes the blob. If the appended bytes have another digest, discards them and returns false. */
@@ -187,6 +200,8 @@ export interface ForeignImage {
 export interface ArchiveOptions {
   readonly signal: AbortSignal;
   readonly name?: string;
+  /** The namespaces that may use the images. The default is `allNamespaces`. */
+  readonly namespaces?: readonly string[];
   /** The source of the blobs that a partial archive omits, and that this node lacks. */
   readonly omittedFrom?: BlobHolders;
   readonly onProgress?: (progress: PullProgress) => void;

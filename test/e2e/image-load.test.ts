@@ -66,6 +66,17 @@ describe.skipIf(missing.length > 0)("image load", () => {
     expect(fleet.containers("app")).toMatchObject([{ machine: spare }]);
   });
 
+  test("another namespace runs the image only after the command that its error names", async () => {
+    const once = ["run", "--rm", "-n", "other", "--pull", "never", image, "--", "env"];
+    const { code, errors } = await fleet.on(spare, ...once);
+    const command = `muster image save ${image} | muster image load -n other -`;
+    expect([code, errors]).toEqual([125, expect.stringContaining(command)]);
+    const archive = join(fleet.directory, "app.tar");
+    await fleet.text("n2", "image", "save", image, "-o", archive);
+    await fleet.text("n2", "image", "load", "-n", "other", archive);
+    expect(await fleet.text(spare, ...once)).toContain("BUILD=1");
+  });
+
   describe.if(isLong)("in the long run", () => {
     test("a newer build is deployed on request, and a rollback restores the older one", async () => {
       await load("n3", 2);

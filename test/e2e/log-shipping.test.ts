@@ -51,7 +51,7 @@ describe.skipIf(!isLong || !canRun(subject, ["buildah", "mmdebstrap", "runc", "b
       "log-shipper:1",
       `docker-archive:${at("image.tar")}:log-shipper:1`,
     ]);
-    await fleet.text("n1", "image", "load", at("image.tar"));
+    await fleet.text("n1", "image", "load", "-n", "logging", at("image.tar"));
     const link = 'mkdir -p /run/lib/muster; ln -s "$0/containers" /run/lib/muster/';
     for (const machine of fleet.machines)
       await fleet.lab("exec", machine, "--", "sh", "-ec", link, fleet.dataDirectory(machine));

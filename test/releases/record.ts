@@ -79,7 +79,7 @@ async function makeImage(scratch: string): Promise<string> {
 async function fill(lab: Lab, release: Release, scratch: string): Promise<void> {
   const layout = await makeImage(scratch);
   const muster = (words: string, ...more: readonly string[]) => lab.on("n1", ...words.split(" "), ...more);
-  for (const machine of machines) await lab.on(machine, "image", "load", layout, "--name", image);
+  for (const machine of machines) await lab.on(machine, "image", "load", "-A", layout, "--name", image);
   await muster("node label n2 disk=fast");
   await muster("node taint n2 loud");
   await lab.withInput("first", "secret", "set", "password", "-n", "office");

@@ -14,6 +14,7 @@ import { readFile } from "node:fs/promises";
 import { formatMissingImage } from "../../model/images/missing-image.ts";
 import type { HealthCheck } from "../../model/container/health-check.ts";
 import type { Pin } from "../../model/images/pin.ts";
+import { allNamespaces, isVisibleTo, mayUseImage } from "../../model/images/pull-access.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
@@ -22,6 +23,7 @@ import {
   type ImageExchange,
   type ImageStore,
   type ImageUse,
+  type LoadedFor,
 } from "../../ports/image-store.ts";
 
 /** A fake registry, shared by all nodes of a simulation. */
@@ -107,6 +109,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
   readonly #imagesAt: MemoryImageStorePorts["imagesAt"];
   readonly #architecture: string;
   #use: () => ImageUse = () => ({ references: [], digests: [] });
+  #loadedFor: LoadedFor = () => undefined;
 
   /**
    * `images` represents the machine's disk: the caller passes the same map again after a simulated agent
@@ -134,17 +137,18 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
       });
     const { pull = "missing", digest } = options;
     const wanted = digest === undefined ? reference : `${repositoryOf(reference)}@${digest}`;
-    const known = this.#lookUp(wanted);
+    const found = this.#lookUp(wanted);
+    const known =
+      options.access === undefined || mayUseImage(found ?? {}, options.access.namespace) ? found : undefined;
     const untagged = {
       reference: wanted,
       isReplaced: true,
       ...(options.isStandby === true && { isStandby: true as const }),
     };
     if (digest !== undefined && options.from !== undefined) {
-      const copy = imageOf(
-        known ?? (await this.#fromPeers(reference, digest, options.from.nodes)),
-        reference,
-      );
+      const source = known ?? (await this.#fromPeers(reference, digest, options.from.nodes));
+      const isNewLoad = known === undefined && options.from.pulled === undefined;
+      const copy = { ...imageOf(source, reference), ...(isNewLoad && { namespaces: [] }) };
       if (options.from.pulled !== undefined) await this.#requirePlatform(copy, options.signal);
       if (options.from.isTagged) {
         this.#images.delete(wanted);
@@ -203,8 +207,13 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     return unpacked(tag, this.#registry.pull(tag)).digest;
   }
 
-  async summaryOf(reference: string): Promise<ImageSummary> {
-    const known = this.#lookUp(reference);
+  async summaryOf(
+    reference: string,
+    _signal: AbortSignal,
+    namespaces?: readonly string[],
+  ): Promise<ImageSummary> {
+    const found = this.#lookUp(reference);
+    const known = isVisibleTo(found ?? {}, namespaces) ? found : undefined;
     return imageSummaryOf({
       config: known?.config ?? this.#registry.pull(reference),
       exposedPorts: this.#registry.exposedPorts.get(known?.reference ?? reference) ?? [],
@@ -212,7 +221,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
   }
 
   async list(): Promise<readonly StoredImage[]> {
-    return [...this.#images.values()].map((image) => this.#stored(image));
+    return [...this.#images.values()].map((image) => this.#stored(this.#withLoads(image)));
   }
 
   async inspect(reference: string): Promise<ImageDetails> {
@@ -231,6 +240,10 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
 
   protect(use: () => ImageUse): void {
     this.#use = use;
+  }
+
+  grantLoads(loadedFor: LoadedFor): void {
+    this.#loadedFor = loadedFor;
   }
 
   /** Does nothing, because in-memory images have no files. */
@@ -281,8 +294,13 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     for (const { reference, config, architecture = this.#architecture } of archived) {
       const image = unpacked(options.name ?? reference, config);
       if (architecture === this.#architecture) {
-        this.#put(image, "node");
-        loaded.push(image);
+        const before = this.#images.values().find(({ digest }) => digest === image.digest)?.namespaces ?? [];
+        const owned = {
+          ...image,
+          namespaces: [...new Set([...before, ...(options.namespaces ?? [allNamespaces])])],
+        };
+        this.#put(owned, "node");
+        loaded.push(this.#withLoads(owned));
       } else await this.#serveForeign(image, `linux/${architecture}`, options);
     }
     return loaded;
@@ -316,13 +334,24 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
   /** Finds an image by exact reference or, for a digest reference, by repository and digest. */
   #lookUp(reference: string): MemoryImage | undefined {
     if (reference === ownImage) return own;
-    const named = this.#images.get(reference);
     const [name = "", digest] = reference.split("@");
-    if (named !== undefined || digest === undefined) return named;
-    const repository = repositoryOf(name);
-    return [...this.#images.values()].find(
-      (image) => image.digest === digest && repositoryOf(image.reference) === repository,
-    );
+    const found =
+      this.#images.get(reference) ??
+      this.#images
+        .values()
+        .find((one) => one.digest === digest && repositoryOf(one.reference) === repositoryOf(name));
+    return found && this.#withLoads(found);
+  }
+
+  /** Adds the namespaces of the fleet's loads to a loaded image. */
+  #withLoads<One extends Image & Partial<Pick<MemoryImage, "origin">>>(stored: One): One {
+    const { namespaces: own, ...image } = stored;
+    const loaded = this.#loadedFor(`${repositoryOf(image.reference)}@${image.digest}`);
+    if (stored.origin === "registry" || (own ?? loaded) === undefined) return stored;
+    const namespaces = [...new Set([...(own ?? []), ...(loaded ?? [])])];
+    const result = { ...stored, namespaces };
+    if (namespaces.includes(allNamespaces)) Reflect.deleteProperty(result, "namespaces");
+    return result;
   }
 
   #stored({ origin: _origin, ...image }: MemoryImage): StoredImage {

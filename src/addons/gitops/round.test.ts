@@ -118,7 +118,7 @@ test("a newly loaded image is not drift, and the next change deploys it", async 
   await node.muster("image pull web");
   const archive = (await node.muster("image save web")).out;
   const load = async (user: string): Promise<string | undefined> => {
-    await node.muster("image load -", archive.replace(/"user":"\w*"/, `"user":"${user}"`));
+    await node.muster("image load -A -", archive.replace(/"user":"\w*"/, `"user":"${user}"`));
     return (await client.loadedImages())[0]?.digest;
   };
   const first = await load("1");

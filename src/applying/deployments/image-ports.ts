@@ -95,14 +95,16 @@ async function exposedPorts(
   const view = loaded.length === 0 ? undefined : await client.inspect(spec).catch(ignoreRefusal);
   // A loaded tag alone would mean its newest build, which this deployment may not run.
   const references = spec.template.containers.map(({ image }) => {
-    if (loadsOfTag(loaded, image).length === 0) return image;
+    if (loadsOfTag(loaded, image, spec.namespace).length === 0) return image;
     const digest =
       built?.get(canonicalReference(image)) ??
-      loadedDigest(loaded, image, view) ??
+      loadedDigest(loaded, image, spec, view) ??
       pinFor(view?.pins, image)?.digest;
     return digest === undefined ? image : pinnedReference({ image, digest });
   });
-  const responses = await Promise.all(references.map((reference) => client.imagePorts(reference)));
+  const responses = await Promise.all(
+    references.map((reference) => client.imagePorts(reference, spec.namespace)),
+  );
   const ports = responses
     .flatMap((response) => response.exposedPorts)
     .map((text) => Number(/^(\d{1,5})(?:\/tcp)?$/i.exec(text)?.[1]))

@@ -64,15 +64,19 @@ export function imageVolumeResolver(
   options: ImageVolumeOptions,
 ): (spec: DeploymentSpec, view: DeploymentView | undefined) => Promise<DeploymentSpec> {
   const { resolved, unbuilt = [], tagsOf, read = imageReader(client) } = options;
-  const pathsOf = ({ template }: DeploymentSpec, pins: readonly Pin[]): Promise<readonly Paths[]> =>
+  const pathsOf = (
+    { namespace, template }: DeploymentSpec,
+    pins: readonly Pin[],
+  ): Promise<readonly Paths[]> =>
     Promise.all(
       template.containers.map(async ({ image, pull }) => {
         if (image === ownImage) return [];
         if (unbuilt.includes(canonicalReference(image))) return undefined;
         const reference = referenceWith(pins, image);
         // A registry may have an unrelated image of this name.
-        if (pull === "never" && reference === image && !(await isInFleet(client, image))) return undefined;
-        const summary = await read(reference);
+        if (pull === "never" && reference === image && !(await isInFleet(client, image, namespace)))
+          return undefined;
+        const summary = await read(reference, namespace);
         return summary === "not-found" ? undefined : summary?.volumes?.filter((path) => parseTarget(path).ok);
       }),
     );
@@ -120,8 +124,8 @@ function getsVolumes({ job, holder, template }: DeploymentSpec): boolean {
   return (job ?? holder ?? template.oneOff) === undefined && supports(runtimeKindOf(template), "mounts");
 }
 
-async function isInFleet(client: MusterClient, image: string): Promise<boolean> {
-  if (loadsOfTag(await loadedImagesOf(client), image).length > 0) return true;
+async function isInFleet(client: MusterClient, image: string, namespace: string): Promise<boolean> {
+  if (loadsOfTag(await loadedImagesOf(client), image, namespace).length > 0) return true;
   return (await client.image(image).catch(ignoreRefusal)) !== undefined;
 }
 

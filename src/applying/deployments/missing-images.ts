@@ -22,7 +22,7 @@ export async function missingImageErrors(
   view: DeploymentView | undefined,
   { read, unbuilt = [], tagsOf }: Options,
 ): Promise<readonly ProblemError[]> {
-  const { template, job } = spec;
+  const { namespace, template, job } = spec;
   // The read uses no login of the deployment, and a registry may hide a private image behind a 404.
   const mayNeedLogin = loginsOf(template).length > 0 || template.missing !== undefined;
   if (!needsImages(template) || job?.waitForImage === true || mayNeedLogin) return [];
@@ -36,12 +36,16 @@ export async function missingImageErrors(
   const errors = await Promise.all(
     [...new Set(images)].map(async (image) => {
       const reference = referenceWith([...pins, ...(view?.pins ?? [])], image);
-      if ((await read(reference)) !== "not-found" || (await mayBeInFleet(client, image))) return [];
+      if (
+        (await read(reference, namespace)) !== "not-found" ||
+        (await mayBeInFleet(client, image, namespace))
+      )
+        return [];
       return new ProblemError({
         code: "invalid-spec",
-        message: `${deploymentName(spec)}: there is no image ${reference} in its registry or in the fleet`,
+        message: `${deploymentName(spec)}: there is no image ${reference} in its registry, and none is loaded for this namespace`,
         ...(reference === image
-          ? withLoadHint("check the name and the tag, or push the image", image)
+          ? withLoadHint("check the name and the tag, or push the image", image, namespace)
           : { next: "push that image again, or set pull: always to use the tag's current image" }),
       });
     }),
@@ -50,10 +54,10 @@ export async function missingImageErrors(
 }
 
 /** A loaded image's machines may be away, and an agent without protocol 7 does not ask the other machines. */
-async function mayBeInFleet(client: MusterClient, image: string): Promise<boolean> {
+async function mayBeInFleet(client: MusterClient, image: string, namespace: string): Promise<boolean> {
   const [loaded, nodes] = await Promise.all([loadedImagesOf(client), client.nodes()]);
   return (
-    loadsOfTag(loaded, image).length > 0 ||
+    loadsOfTag(loaded, image, namespace).length > 0 ||
     nodes.some(({ status, protocol = 0 }) => status === "alive" && isBehind(protocol, 7))
   );
 }

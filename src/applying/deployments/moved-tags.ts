@@ -72,7 +72,7 @@ export async function tagsOfSpecs(
       spec,
       resolved,
       pulled,
-      (image) => builtDigest(image) ?? loadedDigest(loaded, image, view),
+      (image) => builtDigest(image) ?? loadedDigest(loaded, image, spec, view),
     );
     const loadedTags = own.flatMap(({ image, origin }) => (origin === "node" ? [image] : []));
     // A loaded image is deployed only with a new version.
@@ -84,7 +84,7 @@ export async function tagsOfSpecs(
     ];
     results.set(
       deploymentName(spec),
-      withSkippedLoads(compareDigests(own, wanted, currentPinsOf(spec)), loaded),
+      withSkippedLoads(compareDigests(own, wanted, currentPinsOf(spec)), loaded, spec),
     );
   }
   return (spec) => results.get(deploymentName(spec)) ?? compareDigests([], [], []);
@@ -115,17 +115,18 @@ async function loadedImagesFor(
 export function loadedDigest(
   loaded: readonly LoadedImage[],
   image: string,
+  { namespace }: Key,
   view: DeploymentView | undefined,
 ): string | undefined {
-  const [loads, history] = [loadsOfTag(loaded, image), withHeldPins(view ?? {})];
+  const [loads, history] = [loadsOfTag(loaded, image, namespace), withHeldPins(view ?? {})];
   if (pinFor(history.pins, image) === undefined && isBuild(loads[0])) return undefined;
   return chooseLoad(image, loads, history);
 }
 
 /** Adds a note for each tag whose last `image load` is not deployed because of a rollback. */
-function withSkippedLoads(tags: MovedTags, loaded: readonly LoadedImage[]): MovedTags {
+function withSkippedLoads(tags: MovedTags, loaded: readonly LoadedImage[], { namespace }: Key): MovedTags {
   const notes = loadedPins(tags.pins).flatMap(({ image, digest }): Note[] => {
-    const [last] = loadsOfTag(loaded, image);
+    const [last] = loadsOfTag(loaded, image, namespace);
     if (last === undefined || isBuild(last) || last.digest === digest) return [];
     return [{ kind: "load-skipped", image, before: shortDigest(digest), after: shortDigest(last.digest) }];
   });
@@ -173,7 +174,7 @@ export async function tagsOfRestarts(
     const pulled = tagsToPull(spec, options);
     const resolved = responses.filter(({ image }) => pulled.includes(image));
     const own = chooseImages(spec, resolved, pulled, (image) => {
-      const loads = loadsOfTag(loaded, image);
+      const loads = loadsOfTag(loaded, image, spec.namespace);
       const takesNewest = options.pull !== undefined && pinFor(held, image)?.origin !== "registry";
       return takesNewest ? loads[0]?.digest : chooseLoad(image, loads, view);
     });
@@ -185,7 +186,7 @@ export async function tagsOfRestarts(
     const kept = own.flatMap(({ image, digest }) =>
       digest === undefined ? (pinFor(held, image) ?? []) : [],
     );
-    return withSkippedLoads({ ...tags, pins: distinctPins([...tags.pins, ...kept]) }, loaded);
+    return withSkippedLoads({ ...tags, pins: distinctPins([...tags.pins, ...kept]) }, loaded, spec);
   };
 }
 

@@ -17,7 +17,9 @@ export async function refuseUnbuilt(
   if (unbuilt.length === 0) return;
   const loaded = await loadedImagesOf(client);
   const faults = unbuilt
-    .filter(({ template }) => imagesOf(template).some((image) => loadsOfTag(loaded, image).length === 0))
+    .filter(({ namespace, template }) =>
+      imagesOf(template).some((image) => loadsOfTag(loaded, image, namespace).length === 0),
+    )
     .flatMap((spec) => composed?.unbuilt.get(deploymentName(spec)) ?? []);
   if (faults.length > 0)
     throw new ProblemError(manifestProblem(faults, "build the image, or give the service an image"));

@@ -105,7 +105,7 @@ test("a one-off run takes a newly loaded image of the same tag only in the proje
   await node.muster("image pull deaf");
   const saved = (await node.muster("image save deaf")).out.replace("/deaf", "/web");
   const load = (build: string) =>
-    node.muster("image load - --name app:1", saved.replace('"env":[]', `"env":["BUILD=${build}"]`));
+    node.muster("image load - -A --name app:1", saved.replace('"env":[]', `"env":["BUILD=${build}"]`));
   await load("one");
   await project("image: app:1");
   await succeeds("apply --wait");

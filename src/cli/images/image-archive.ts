@@ -13,6 +13,7 @@ import { formatSize } from "./image-format.ts";
 import { pipedArchive } from "./archive-input.ts";
 import { loadArchive } from "./load-archive.ts";
 import { connect, show } from "../root.ts";
+import { allNamespaces } from "../../model/images/pull-access.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 
 export function registerImageArchives(image: ImageCommand, context: CliContext): void {
@@ -25,15 +26,17 @@ function registerLoad(image: ImageCommand, context: CliContext): void {
   image
     .command("load")
     .description(
-      "load images for the whole fleet from an OCI layout (directory or tar), the output of docker save, or a .wasm file",
+      "load images for a namespace, on the whole fleet, from an OCI layout (directory or tar), the output of docker save, or a .wasm file",
     )
     .argument("<archive>", "path on this computer, or - for standard input")
     .option("--name <name>", "name for an image that has no name in the archive")
+    .option("-A, --all-namespaces", "let every namespace use the images")
     .option("--local", "load the images on this node only")
     .action(async (archive, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
-      const settings = omitUndefined({ name: options.name, local: options.local });
+      const namespace = options.allNamespaces === true ? allNamespaces : flags.namespace;
+      const settings = omitUndefined({ name: options.name, local: options.local, namespace });
       await using spooled =
         archive === "-" ? await spool(pipedArchive(context.console), "standard input") : undefined;
       const path = spooled?.path ?? resolve(archive);

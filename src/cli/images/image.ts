@@ -108,14 +108,15 @@ function formatImages(images: readonly StoredImage[]): string {
 
 function formatLoaded(images: readonly LoadedImage[]): string {
   return formatTable(
-    ["LOADED IMAGE", "DIGEST", "SIZE", "ARCHITECTURE", "KEPT ON"],
+    ["LOADED IMAGE", "DIGEST", "SIZE", "ARCHITECTURE", "NAMESPACES", "KEPT ON"],
     images
       .toSorted((a, b) => (a.reference < b.reference ? -1 : 1))
-      .map(({ reference, digest, sizeBytes, architecture, nodes }) => [
+      .map(({ reference, digest, sizeBytes, architecture, namespaces = ["*"], nodes }) => [
         reference,
         shortDigest(digest),
         formatSize(sizeBytes),
         architecture,
+        namespaces.join(", ") || "none",
         nodes.length === 0 ? "no running machine" : nodes.join(", "),
       ]),
   );

@@ -1,5 +1,6 @@
 /** Loads an archive from this computer. A remote agent gets only the layers that its fleet lacks. */
 import type { ImageEvent, LoadOptions } from "../../api/images.ts";
+import { machinesBehind } from "../../client/earlier-release.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { OmittedList } from "../../model/images/partial-archive.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -14,12 +15,15 @@ import { identify, listFiles, repack, sizeOf, type ArchivedFile } from "./partia
 export async function loadArchive(
   client: MusterClient,
   { path, label }: { readonly path: string; readonly label: string },
-  options: LoadOptions,
+  { namespace, ...options }: LoadOptions,
   context: CliContext,
   flags: ProgressOutput["flags"] = {},
 ): Promise<readonly ImageResult[]> {
   const signal = context.console.interrupted;
-  const settings = { ...options, signal };
+  // An agent with protocol 6 refuses the field, and its fleet records no namespaces yet.
+  const hasField =
+    namespace !== undefined && !(await machinesBehind(client)).includes((await client.self()).node);
+  const settings = { ...options, ...(hasField && { namespace }), signal };
   const print = async (line: string) => flags.json ?? context.console.writeError(`${line}\n`);
   const load = (verb: string, start: (setStep: SetStep) => AsyncIterable<ImageEvent>) =>
     withSteps({ context, flags }, (setStep) => {

@@ -182,7 +182,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   config: ["muster config set web.conf nginx.conf --wait", "muster config get web.conf"],
   image: [
     "muster image pull nginx:1.27",
-    "docker save app:1 | muster image load -",
+    "docker save app:1 | muster image load -n shop -",
     "muster image save app:1 -o app.tar",
     "muster image push app:1 registry.example/team/app:1",
     "muster image prune --all",

@@ -19,7 +19,7 @@ export interface ImageConfig {
 }
 
 export interface Image {
-  /** The namespaces that pulled the image with their own logins. If undefined, every namespace may run it. */
+  /** The namespaces whose logins pulled the image, or that it was loaded for. If undefined, all may run it. */
   readonly namespaces?: readonly string[];
   /** The reference as the user wrote it. */
   readonly reference: string;

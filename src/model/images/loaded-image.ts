@@ -8,20 +8,22 @@ export const imageHolderCount = 3;
 export const wasmArchitecture = "wasm";
 
 export interface TagLoad {
+  /** The namespaces that may use the load, or `*`. Absent while a machine has protocol 6: all may use it. */
+  readonly namespaces?: readonly string[];
   readonly digest: string;
   /** The wall-clock time of the last `image load`, or 0 if only `apply --build` has loaded the image. */
   readonly loadedAtMs: number;
 }
 
-/** The image that a loaded tag refers to on one CPU architecture. */
-export interface LoadedImage extends Pick<Image, "reference" | "digest" | "sizeBytes"> {
+/** The image that a loaded tag refers to on one CPU architecture, in some namespaces. */
+export interface LoadedImage extends Pick<Image, "reference" | "digest" | "sizeBytes" | "namespaces"> {
   readonly architecture: string;
   /**
    * The digest of the tag's last load on any architecture. Absent after a build, and on a node that has since
    * loaded the tag for itself alone.
    */
   readonly pinDigest?: string;
-  /** The tag's loads on all architectures, newest first. */
+  /** The tag's loads on all architectures and in all namespaces, newest first. */
   readonly loads?: readonly TagLoad[];
   /** The wall-clock time of the last load of this image. */
   readonly loadedAtMs: number;

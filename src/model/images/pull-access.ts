@@ -1,4 +1,4 @@
-/** A deployment's own registry logins, and the rule that keeps an image that they pulled in their namespace. */
+/** A deployment's own registry logins, and the rule that keeps a private or loaded image in its namespaces. */
 import { anySelects } from "../permissions/namespace-pattern.ts";
 
 /** `HOST[:PORT][/PATH]`. A label of the host may contain `*`. */
@@ -15,11 +15,14 @@ export interface PullAccess {
   readonly logins: readonly RegistryLogin[];
 }
 
+/** In the `namespaces` of an image, stands for every namespace, including that of the add-ons. */
+export const allNamespaces = "*";
+
 export function mayUseImage(
   { namespaces }: { readonly namespaces?: readonly string[] | undefined },
   namespace = "",
 ): boolean {
-  return namespaces?.includes(namespace) ?? true;
+  return namespaces?.some((one) => one === allNamespaces || one === namespace) ?? true;
 }
 
 /** Returns whether a caller with these namespace patterns may see the image. Undefined stands for all namespaces. */
@@ -27,7 +30,10 @@ export function isVisibleTo(
   image: Parameters<typeof mayUseImage>[0],
   namespaces: readonly string[] | undefined,
 ): boolean {
-  return image.namespaces?.some((one) => anySelects(namespaces, one)) ?? true;
+  return (
+    namespaces === undefined ||
+    (image.namespaces?.some((one) => one === allNamespaces || anySelects(namespaces, one)) ?? true)
+  );
 }
 
 /** Returns the logins that match a repository, the most specific one first. */

@@ -157,6 +157,8 @@ function argumentsOf(advice: Advice): readonly string[] {
     case "set-secret":
     case "set-config":
       return [advice.name, "-n", advice.namespace];
+    case "load-image":
+      return advice.namespace === undefined ? [] : ["-n", advice.namespace];
     case "forget-data":
       return [advice.deployment, advice.nodeName];
     case "move-data": {

@@ -72,7 +72,7 @@ export type Advice =
   /** `store` is `NAMESPACE/NAME`. */
   | { readonly kind: "recover-store"; readonly store: string }
   | { readonly kind: "set-secret" | "set-config"; readonly namespace: string; readonly name: string }
-  | { readonly kind: "load-image"; readonly image: string }
+  | { readonly kind: "load-image"; readonly image: string; readonly namespace?: string }
   | {
       readonly kind: "read-logs";
       readonly deployment: DeploymentName;

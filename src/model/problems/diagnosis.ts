@@ -6,6 +6,7 @@
 import { isCause, parseExit } from "../causes/parse.ts";
 import { showCause } from "../causes/show.ts";
 import type { DeploymentName } from "../ids.ts";
+import { loadImageCommand } from "../images/missing-image.ts";
 import { unverifiedProblemOf } from "../ingress/verifiers.ts";
 import { openRunOf } from "../jobs/open-run.ts";
 import { problemsOfRuns } from "../jobs/job-problems.ts";
@@ -339,11 +340,14 @@ function restoreHelp(view: Diagnosed, [replica = 0]: readonly number[]): Help {
  * Suggests loading the image from an archive. Suggests nothing with `pull: always`, or for an image given by
  * digest, because `docker save` writes such an image without its name.
  */
-function loadImageHelp({ outline: { images } }: Diagnosed, image: string | undefined): readonly Help[] {
+function loadImageHelp(
+  { namespace, outline: { images } }: Diagnosed,
+  image: string | undefined,
+): readonly Help[] {
   if (image === undefined || image.includes("@") || images.length === 0) return [];
   return images.some((one) => one.image === image && one.isAlwaysPulled)
     ? []
-    : [{ kind: "load-image", image }];
+    : [loadImageCommand(image, namespace)];
 }
 
 function rolloutProblems(view: Diagnosed): readonly DeploymentProblem[] {

@@ -24,6 +24,7 @@ import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { PullPolicy } from "../../model/deployment/spec.ts";
+import { namespaceDefault } from "../../model/deployment/declaration.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { imagesOf } from "../../model/deployment/template.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -105,8 +106,8 @@ export class NodeImages implements ImagesApi {
     return this.#loaded?.withStatus(images, this.#inUse()) ?? images;
   }
 
-  async loaded(): Promise<readonly LoadedImage[]> {
-    return (await this.#loaded?.list()) ?? [];
+  async loaded(namespaces?: readonly string[]): Promise<readonly LoadedImage[]> {
+    return (await this.#loaded?.list(namespaces)) ?? [];
   }
 
   inspect(reference: string): Promise<ImageDetails> {
@@ -119,7 +120,7 @@ export class NodeImages implements ImagesApi {
     try {
       return await withImageProblems(
         async () =>
-          (await this.#loaded?.resolver.summary(reference)) ??
+          (await this.#loaded?.resolver.summary(reference, namespaces)) ??
           this.#images
             .summaryOf(reference, abort.signal, namespaces)
             .catch((error: unknown) => this.#summaryFromPeers(reference, namespaces, error)),
@@ -161,7 +162,14 @@ export class NodeImages implements ImagesApi {
     return this.#sharing?.missing(blobs, nodes) ?? blobs.map(({ digest }) => digest);
   }
 
-  async *load(path: string, { name, local = false, build = false }: LoadOptions): AsyncGenerator<ImageEvent> {
+  async *load(path: string, options: LoadOptions): AsyncGenerator<ImageEvent> {
+    const { name, local = false, build = false, namespace = namespaceDefault } = options;
+    if (build && options.namespace === undefined && this.#loaded?.recordsNamespaces === true)
+      throw new ProblemError({
+        code: "invalid-request",
+        message: "a build belongs to its project's namespace, and the request names none",
+        next: "upgrade the muster command that sent the build",
+      });
     yield* withProgress(this.#clock, async (signal, report) => {
       const results: ImageResult[] = [];
       let latest: PullProgress = { bytes: 0, bytesTotal: 0, layersDone: 0, layersTotal: 0 };
@@ -172,17 +180,22 @@ export class NodeImages implements ImagesApi {
         forwarding &&
         (async (image: ForeignImage) => {
           onCopying([]);
-          results.push(await forwarding.forward(image, build, signal));
+          results.push(await forwarding.forward(image, { build, namespace }, signal));
         });
       const omittedFrom = this.#sharing?.holders(path, this.#loaded?.resolver.likelyHolders(name) ?? []);
       const images = await this.#images.load(path, {
         signal,
+        namespaces: build && !local ? [] : [namespace],
         onProgress,
         ...omitUndefined({ name, onForeign, omittedFrom }),
       });
       this.#recordAdded(images);
       for (const image of images) {
-        const distribution = await this.#loaded?.publish(image, { local, build, onCopying }, signal);
+        const distribution = await this.#loaded?.publish(
+          image,
+          { local, build, namespace, onCopying },
+          signal,
+        );
         results.push({ image, ...omitUndefined({ distribution }) });
       }
       return results;

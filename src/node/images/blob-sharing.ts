@@ -29,6 +29,7 @@ export interface BlobSharingPorts {
 
 export interface BlobSharingOptions {
   readonly layerSharing?: "on" | "off" | undefined;
+  readonly policy?: { readonly refuseNamespaces: readonly string[] } | undefined;
   readonly failureTimeoutFactor?: number | undefined;
 }
 
@@ -62,7 +63,9 @@ export class BlobSharing implements BlobPeers {
     this.#streams = new BlobStreams(ports);
     this.#tracker = new TrackerDriver(this.#ports, this.#timeoutMs, ports.discovery.isPartial);
     const blobs = (this.#blobs = ports.images.share?.(this));
-    if (blobs !== undefined) this.#streams.serve(blobs);
+    // The node's own login may have pulled an image that is public here, but not for a refused namespace.
+    if (blobs !== undefined)
+      this.#streams.serve(blobs, (options.policy?.refuseNamespaces ?? []).length === 0);
     ports.peers.handle(methods.layerStatus, async (_from, { digest }) => {
       if (!this.#isEnabled || blobs === undefined) return { bytes: 0 };
       return this.#downloads.get(digest)?.copy ?? { bytes: await blobs.sizeOf(digest) };

@@ -2,6 +2,7 @@
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { BlobId } from "../../model/images/partial-archive.ts";
+import { allNamespaces } from "../../model/images/pull-access.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { BlobRange, LocalBlobs } from "../../ports/image-store.ts";
 import type { Duplex } from "../../ports/transport.ts";
@@ -26,10 +27,13 @@ export class BlobStreams {
     this.#ports = ports;
   }
 
-  serve(blobs: LocalBlobs): void {
+  /** Without `isOpen`, a pull gets only the blobs of its own repository. */
+  serve(blobs: LocalBlobs, isOpen: boolean): void {
     const { peers, clock } = this.#ports;
     const send = async (header: Uint8Array, stream: Duplex): Promise<void> => {
-      for await (const chunk of blobs.read(decodeAs(blobRangeSchema, header)))
+      const range = decodeAs(blobRangeSchema, header);
+      const scopes = range.scopes?.filter((one) => isOpen || one !== allNamespaces);
+      for await (const chunk of blobs.read({ ...range, ...(scopes && { scopes }) }))
         await withTimeout(clock, sendTimeoutMs, stream.write(chunk), () => new Error("the receiver stalled"));
       await stream.finish();
     };

@@ -69,7 +69,7 @@ export class PeerImages {
       // Loaded images have their own rules, and `load --local` keeps an image on its machine.
       if ((await ports.images.pinOf(name, image.digest))?.origin === "node") return {};
       // This node's own login may have pulled the image, so a refused namespace must not get it through the copy.
-      return { isPrivate: image.namespaces !== undefined || refused.length > 0 };
+      return { isPrivate: image.namespaces !== undefined || refused.length > 0, manifest: image.digest };
     });
     ports.discovery.serve(
       methods.describeImage,
@@ -165,10 +165,12 @@ export class PeerImages {
 }
 
 function sourceOf(
-  responses: readonly { readonly node: NodeId; readonly isPrivate?: boolean }[],
+  responses: readonly { readonly node: NodeId; readonly isPrivate?: boolean; readonly manifest?: string }[],
 ): PeerSource | undefined {
   const holders = responses.filter(({ isPrivate }) => isPrivate !== undefined);
   if (holders.length === 0) return undefined;
-  const pulled = { isPrivate: holders.some(({ isPrivate }) => isPrivate) };
+  const manifests = holders.flatMap(({ manifest }) => manifest ?? []);
+  const isPrivate = holders.some((holder) => holder.isPrivate);
+  const pulled = { isPrivate, ...(manifests.length === holders.length && { manifests }) };
   return { nodes: holders.map(({ node }) => node), isTagged: false, pulled };
 }

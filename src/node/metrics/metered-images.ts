@@ -64,6 +64,10 @@ export class MeteredImages implements Images {
     this.#images.protect(inUse);
   }
 
+  grantLoads(...args: Parameters<Images["grantLoads"]>): void {
+    this.#images.grantLoads(...args);
+  }
+
   emptyDevicesWhile(isSo: () => boolean): void {
     this.#images.emptyDevicesWhile(isSo);
   }

@@ -71,6 +71,7 @@ function imagesWith(ensure: ImageStore["ensure"]): ImageStore & ImageExchange {
     list: missing,
     inspect: missing,
     protect: () => {},
+    grantLoads: () => {},
     emptyDevicesWhile: () => {},
     remove: missing,
     prune: missing,

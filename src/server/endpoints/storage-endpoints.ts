@@ -10,6 +10,7 @@ import {
   pushSchema,
   referenceQuery,
   saveSchema,
+  summaryQuery,
   tagsSchema,
   uploadQuery,
   volumeFields,
@@ -68,9 +69,10 @@ export const storageEndpoints = [
     needs: "change",
     summary:
       "Get an image's exposed ports and VOLUME paths, from its registry if it is not on this node. Pulls no layers",
-    takes: query(referenceQuery),
+    takes: query(summaryQuery),
     response: json("imagePorts"),
-    handle: ({ api, given }) => api.images.summary(given.reference),
+    handle: ({ api, given: { reference, namespace } }) =>
+      api.images.summary(reference, namespace === undefined ? undefined : [namespace]),
   }),
   endpoint({
     method: "GET",

@@ -73,7 +73,9 @@ beforeAll(async () => {
   }
   const { signal } = new AbortController();
   const archive = await Array.fromAsync(await root.client.saveImages(["shop-app", "bank-app"], signal));
-  await Array.fromAsync(root.client.uploadImages(new Blob([Buffer.concat(archive)]).stream(), { signal }));
+  await Array.fromAsync(
+    root.client.uploadImages(new Blob([Buffer.concat(archive)]).stream(), { signal, namespace: "*" }),
+  );
   // Wait for the next sample, so that the usage history contains both namespaces.
   await pause(node.world.clock, pastStepMs);
 });

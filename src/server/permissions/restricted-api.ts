@@ -22,6 +22,7 @@ import {
   viewProblem,
   confined,
 } from "../../model/permissions/confinement.ts";
+import { intersectSelectors } from "../../model/permissions/namespace-pattern.ts";
 import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
@@ -262,7 +263,7 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
     const own = (await deployments.list(undefined)).filter(isKnown);
     return (reference) => isImageOf(own, reference);
   };
-  /** Hides an image that only other namespaces could pull, and the names of those namespaces. */
+  /** Hides an image that only other namespaces may use, and the names of those namespaces. */
   const visible = <One extends Image>(image: One): readonly One[] => {
     const namespaces = image.namespaces?.filter((one) => hasNamespace(caller, one));
     return namespaces?.length === 0 ? [] : [{ ...image, ...(namespaces && { namespaces }) }];
@@ -273,7 +274,7 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
       return images.filter(({ reference }) => isNamed(reference)).flatMap(visible);
     },
     async loaded() {
-      const images = await api.loaded();
+      const images = await api.loaded(caller.namespaces);
       if (images.length === 0) return images;
       const isNamed = await ownImages();
       return images.filter(({ reference }) => isNamed(reference));
@@ -287,7 +288,8 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
         ...advise`${{ kind: "list-images" }} lists the images that you may see`,
       });
     },
-    summary: (reference) => api.summary(reference, caller.namespaces),
+    summary: (reference, namespaces) =>
+      api.summary(reference, intersectSelectors(namespaces, caller.namespaces)),
     pull: refuse,
     remove: refuse,
     prune: refuse,

@@ -4,6 +4,7 @@ import { manualCommand } from "../../model/problems/advice-text.ts";
 import { blobsPerQueryMax } from "../../model/images/partial-archive.ts";
 import { availabilities } from "../../model/fleet/member.ts";
 import { tagsPerRequestMax } from "../../model/images/pin.ts";
+import { allNamespaces } from "../../model/images/pull-access.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { pullPolicies, replicasMax } from "../../model/deployment/spec.ts";
 import { inviteTtlMsMax, inviteTtlMsMin } from "../../node/identity/invite.ts";
@@ -228,13 +229,17 @@ export const pullSchema = closedObject({
   pull: v.optional(choiceOf(pullPolicies), "missing"),
 });
 const absolutePath = v.pipe(text, v.startsWith("/", "expected an absolute path on the node's machine"));
+export const summaryQuery = closedObject({ reference: text, namespace: v.exactOptional(nameSchema) });
+const loadNamespace = v.exactOptional(v.union([v.literal(allNamespaces), nameSchema]));
 export const loadSchema = closedObject({
+  namespace: loadNamespace,
   path: absolutePath,
   name: v.exactOptional(text),
   local: v.exactOptional(flag),
   build: v.exactOptional(flag),
 });
 export const uploadQuery = closedObject({
+  namespace: loadNamespace,
   name: v.exactOptional(text),
   local: v.exactOptional(queryFlag),
   build: v.exactOptional(queryFlag),

@@ -61,7 +61,10 @@ const loadedImages: Checked<readonly LoadedImage[]> = array(
     reference: string(),
     digest: string(),
     pinDigest: exactOptional(string()),
-    loads: exactOptional(array(strictObject({ digest: string(), loadedAtMs: count }))),
+    loads: exactOptional(
+      array(strictObject({ digest: string(), loadedAtMs: count, namespaces: exactOptional(texts) })),
+    ),
+    namespaces: exactOptional(texts),
     architecture: string(),
     loadedAtMs: count,
     sizeBytes: count,

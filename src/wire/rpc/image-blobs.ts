@@ -1,12 +1,17 @@
 /** Schemas for the transfer of image blobs between nodes. */
 import * as v from "valibot";
-import { countSchema, idSchema } from "../schemas/scalars.ts";
+import { countSchema, idSchema, textSchema } from "../schemas/scalars.ts";
 
 const digestSchema = v.pipe(v.string(), v.regex(/^sha256:[0-9a-f]{64}$/));
 
 /** A stream of the raw bytes of a range. The stream ends early where the sender's copy ends. */
 export const blobMethod = "image.blob";
-export const blobRangeSchema = v.object({ digest: digestSchema, offset: countSchema, length: countSchema });
+export const blobRangeSchema = v.object({
+  digest: digestSchema,
+  offset: countSchema,
+  length: countSchema,
+  scopes: v.exactOptional(v.pipe(v.array(textSchema), v.readonly())),
+});
 
 export const layerSchema = v.object({ digest: digestSchema, size: countSchema });
 const registrySchema = v.pipe(v.string(), v.maxLength(512));

@@ -9,7 +9,7 @@ export const imageCopyMethods = {
   findPulledImage: {
     name: "image.find",
     request: v.object({ name: textSchema, digest: pinSchema.entries.digest, namespace: nameSchema }),
-    response: v.object({ isPrivate: v.exactOptional(v.boolean()) }),
+    response: v.object({ isPrivate: v.exactOptional(v.boolean()), manifest: v.exactOptional(textSchema) }),
   },
   /** The response is empty if neither the node nor its registry has an image that the namespaces may run. */
   describeImage: {

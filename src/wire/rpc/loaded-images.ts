@@ -42,7 +42,12 @@ export const loadedImageMethods = {
   /** Asks a node to load an image from the caller's archive. The caller repeats the call while the response is empty. */
   forwardLoadedImage: {
     name: "loaded-image.forward",
-    request: v.object({ ...image, startedMs: measureSchema, isBuild: v.exactOptional(v.boolean()) }),
+    request: v.object({
+      ...image,
+      startedMs: measureSchema,
+      isBuild: v.exactOptional(v.boolean()),
+      namespace: v.exactOptional(textSchema),
+    }),
     response: v.object({ loaded: v.exactOptional(loadedSchema), failure: v.exactOptional(v.string()) }),
   },
   /** Asks a node to delete its unused copies of the loads of tags that are marked as removed. */

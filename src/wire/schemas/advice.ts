@@ -33,7 +33,7 @@ export function adviceOf(object: TemplateRules["object"]): Checked<Advice> {
     }),
     object({ kind: v.literal("recover-store"), store: deployment }),
     object({ kind: v.picklist(["set-secret", "set-config"]), namespace: textSchema, name: textSchema }),
-    object({ kind: v.literal("load-image"), image: textSchema }),
+    object({ kind: v.literal("load-image"), image: textSchema, namespace: optional(textSchema) }),
     object({
       kind: v.literal("read-logs"),
       deployment,

@@ -11,7 +11,7 @@ import type { Descriptor } from "./manifest.ts";
 export class BlobStore {
   readonly #directory: string;
   readonly #staging: string;
-  readonly #partialPaths = new Map<string, string>();
+  readonly #partials = new Map<string, { readonly path: string; readonly scopes: readonly string[] }>();
   readonly #trash: string[] = [];
 
   /**
@@ -31,9 +31,10 @@ export class BlobStore {
     return join(this.#directory, digest.replace("sha256:", ""));
   }
 
-  /** Returns the temporary path of a blob that is being added. The content is not verified yet. */
-  partialPath(digest: string): string | undefined {
-    return this.#partialPaths.get(digest);
+  /** Returns the temporary path of a blob that is being added for one of `scopes`. The content is not verified yet. */
+  partialPath(digest: string, scopes?: readonly string[]): string | undefined {
+    const partial = this.#partials.get(digest);
+    return (scopes?.some((one) => partial?.scopes.includes(one)) ?? true) ? partial?.path : undefined;
   }
 
   async has(descriptor: Descriptor): Promise<boolean> {
@@ -67,9 +68,13 @@ export class BlobStore {
   }
 
   /** Calls `make` to write a verified and synced blob to an empty file, then renames it into the store. */
-  async add(digest: string, make: (path: string) => Promise<void>): Promise<void> {
+  async add(
+    digest: string,
+    make: (path: string) => Promise<void>,
+    scopes: readonly string[] = [],
+  ): Promise<void> {
     const part = join(this.#staging, `${Bun.randomUUIDv7()}.part`);
-    this.#partialPaths.set(digest, part);
+    this.#partials.set(digest, { path: part, scopes });
     try {
       await writeFile(part, "", { flag: "wx", mode: 0o600 });
       await make(part);
@@ -78,7 +83,7 @@ export class BlobStore {
       await rm(part, { force: true });
       throw error;
     } finally {
-      this.#partialPaths.delete(digest);
+      this.#partials.delete(digest);
     }
   }
 }

@@ -6,9 +6,11 @@ import { readFile } from "node:fs/promises";
 import * as v from "valibot";
 import { isErrno } from "../../../linux/files.ts";
 import { pinOrigins } from "../../../model/images/pin.ts";
+import { allNamespaces } from "../../../model/images/pull-access.ts";
+import type { LoadedFor } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { writeDurably } from "../../../linux/durable-file.ts";
-import { formatReference, type ImageReference } from "./reference.ts";
+import { formatReference, repositoryName, type ImageReference } from "./reference.ts";
 
 const recordSchema = v.object({
   /** The normalized reference (see `formatReference`). */
@@ -32,7 +34,7 @@ const recordSchema = v.object({
   /** The names of the image's layers in the layer store, lowest first. */
   layers: v.array(v.string()),
   sizeBytes: v.number(),
-  /** See `Image.namespaces`. */
+  /** Use `ImageIndex.namespacesOf`, which adds the namespaces of the fleet's loads. */
   namespaces: v.optional(v.array(v.string())),
   pulledAtMs: v.optional(v.number(), 0),
   /** True if the tag has moved to another image. */
@@ -65,6 +67,7 @@ const earlierSourcesMax = 16;
 export type ImageRecord = v.InferOutput<typeof recordSchema>;
 
 export class ImageIndex {
+  loadedFor: LoadedFor = () => undefined;
   readonly #path: string;
   readonly #log: Logger;
   #records: ReadonlyMap<string, ImageRecord> = new Map();
@@ -93,16 +96,22 @@ export class ImageIndex {
     const named = this.get(formatReference(reference));
     if (named !== undefined) return [named];
     if (!reference.isDigest) return [];
-    const repository = `${reference.registry}/${reference.repository}`;
     return this.all().filter(
       ({ canonical, digest, sourceDigest, earlierSources }) =>
         [digest, sourceDigest, ...earlierSources].includes(reference.version) &&
-        repositoryOf(canonical) === repository,
+        repositoryOf(canonical) === repositoryName(reference),
     );
   }
 
   all(): readonly ImageRecord[] {
     return [...this.#records.values()];
+  }
+
+  /** Returns the namespaces that may use the image. The list may include `allNamespaces`. */
+  namespacesOf(record: ImageRecord): readonly string[] {
+    const loaded = this.loadedFor(byDigest(record));
+    if (loaded === undefined) return record.namespaces ?? [allNamespaces];
+    return [...new Set([...ownNamespaces(record), ...loaded])];
   }
 
   /**
@@ -122,9 +131,8 @@ export class ImageIndex {
       const current = this.get(canonical);
       if (current?.origin === "node" && current.digest === found.digest) return true;
       const others = this.all().filter((record) => record !== found || !found.isReplaced);
-      await write(
-        withRecord(others, { ...found, canonical, written: tag.written, origin: "node", isReplaced: false }),
-      );
+      const named = { ...found, canonical, written: tag.written, namespaces: ownNamespaces(found) };
+      await write(withRecord(others, { ...named, origin: "node", isReplaced: false }));
       return true;
     });
   }
@@ -165,12 +173,19 @@ export class ImageIndex {
   }
 }
 
+/** A pull without namespaces is public. A load of protocol 6 has none either, and gets those of any other load. */
+function ownNamespaces({ namespaces, origin }: ImageRecord): string[] {
+  return namespaces ?? (origin === "node" ? [] : [allNamespaces]);
+}
+
 /** Adds a record. All names of one image in a repository have the same `namespaces`, which a pull only widens. */
 function withSharedAccess(all: readonly ImageRecord[], record: ImageRecord): readonly ImageRecord[] {
   const isSame = (one: ImageRecord): boolean => byDigest(one) === byDigest(record);
-  const lists = [...all.filter(isSame), record].map(({ namespaces }) => namespaces);
-  const namespaces = lists.every((list) => list !== undefined) ? [...new Set(lists.flat())] : undefined;
-  return withRecord(all, record).map((one) => (isSame(one) ? { ...one, namespaces } : one));
+  const namespaces = [...new Set([...all.filter(isSame), record].flatMap(ownNamespaces))];
+  const isPublic = (one: ImageRecord): boolean => one.origin !== "node" && namespaces.includes(allNamespaces);
+  return withRecord(all, record).map((one) =>
+    isSame(one) ? { ...one, namespaces: isPublic(one) ? undefined : namespaces } : one,
+  );
 }
 
 function withRecord(all: readonly ImageRecord[], record: ImageRecord): readonly ImageRecord[] {
@@ -199,6 +214,6 @@ function byDigest(record: ImageRecord): string {
   return `${repositoryOf(record.canonical)}@${record.digest}`;
 }
 
-function repositoryOf(canonical: string): string {
+export function repositoryOf(canonical: string): string {
   return canonical.replace(/(?:@sha256:[0-9a-f]{64}|:[^:/]+)$/, "");
 }

@@ -9,6 +9,8 @@ import { ImageError, type BlobHolders } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { Semaphore } from "../../../linux/semaphore.ts";
 import { KeyedMutex } from "../../../model/keyed-mutex.ts";
+import { allNamespaces } from "../../../model/images/pull-access.ts";
+import type { BlobAccess } from "./blob-access.ts";
 import type { BlobStore } from "./blob-store.ts";
 import type { DiskSpace } from "./disk-space.ts";
 import type { Holds } from "./holds.ts";
@@ -35,12 +37,13 @@ import {
 import { copyBlob } from "./peer-source.ts";
 import { processorVariant } from "./cpu-variant.ts";
 import { choosePlatform, formatPlatform, platformRank } from "./platform.ts";
-import { formatReference, type ImageReference } from "./reference.ts";
+import { formatReference, repositoryName, type ImageReference } from "./reference.ts";
 import { sha256 } from "./digest.ts";
 
 export interface ImagePullPorts {
   readonly blobs: BlobStore;
   readonly layers: LayerStore;
+  readonly access: BlobAccess;
   readonly holds: Holds;
   readonly disk: DiskSpace;
   /** Removes unused images until `bytes` more fit on the disk, or no unused image is left. */
@@ -60,6 +63,10 @@ export interface PullRequest {
   readonly reference: ImageReference;
   readonly source: ImageFiles;
   readonly origin: ImageRecord["origin"];
+  /** The namespace that pulls from a registry. */
+  readonly namespace?: string | undefined;
+  /** The source is an operator's archive or a member's image, so the pull may reuse any stored content. */
+  readonly isTrusted?: true;
   /** A digest to pull instead of the reference's tag or digest. */
   readonly digest?: string;
   /** See `ImageStore.ensure`. */
@@ -69,7 +76,7 @@ export interface PullRequest {
   readonly commit: (record: ImageRecord) => Promise<void>;
 }
 
-type Origin = Pick<PullRequest, "reference" | "source">;
+type Origin = Pick<PullRequest, "reference" | "source" | "namespace" | "isTrusted">;
 type Hold = (names: Iterable<string>) => void;
 
 interface Resolved {
@@ -358,28 +365,44 @@ export class ImagePull {
     progress: ProgressCount,
     signal: AbortSignal,
   ): Promise<string> {
-    const { blobs, layers } = this.#ports;
+    const { blobs, layers, access } = this.#ports;
     const { descriptor } = layer;
     await this.#downloads.run(() => this.#fetch(request, descriptor, (bytes) => progress.add(bytes), signal));
-    const name = await layers.unpack(layer, blobs.path(descriptor.digest), lowerNames, signal);
+    const mayUse = (name: string): boolean =>
+      request.isTrusted ?? access.mayUseLayer(name, scopesOf(request));
+    const name = await layers.unpack(
+      layer,
+      { path: blobs.path(descriptor.digest), mayUse },
+      lowerNames,
+      signal,
+    );
     progress.layerDone();
     return name;
   }
 
-  /** Downloads a blob unless it is already stored. Concurrent calls for the same blob download it once. */
+  /** Downloads a blob unless the pull may reuse a stored copy. Concurrent calls for one blob download it once. */
   #fetch(
-    { reference, source }: Origin,
+    request: Origin,
     descriptor: Descriptor,
     onBytes: (bytes: number) => void,
     signal: AbortSignal,
   ): Promise<void> {
-    const { blobs } = this.#ports;
-    return this.#blobLock.run(descriptor.digest, async () => {
+    const { blobs, access } = this.#ports;
+    const { reference, source, isTrusted } = request;
+    const { digest } = descriptor;
+    const scopes = isTrusted ? [] : [repositoryName(reference), ...(reference.login ? [] : [allNamespaces])];
+    const download = async (path: string): Promise<void> => {
+      await source.blob(reference, descriptor, path, { signal, onBytes });
+      access.addReceived(digest, scopes);
+    };
+    return this.#blobLock.run(digest, async () => {
       signal.throwIfAborted();
-      if (await blobs.has(descriptor)) return onBytes(descriptor.size);
-      await blobs.add(descriptor.digest, (path) =>
-        source.blob(reference, descriptor, path, { signal, onBytes }),
-      );
+      if (
+        (await blobs.has(descriptor)) &&
+        (isTrusted ?? (await access.mayUseBlob(digest, scopesOf(request))))
+      )
+        return onBytes(descriptor.size);
+      await blobs.add(digest, download, scopes);
     });
   }
 
@@ -401,6 +424,11 @@ export class ImagePull {
       { cause: error },
     );
   }
+}
+
+/** Returns the scopes of a pull (blob-access.ts). The registry has sent the manifest, so it grants the repository. */
+function scopesOf({ reference, namespace = allNamespaces }: Origin): readonly string[] {
+  return [repositoryName(reference), namespace, allNamespaces];
 }
 
 /** Returns the index without the entries that the source lacks. A node stores only its own platform. */

@@ -32,11 +32,13 @@ import {
   type ImageStore,
   type ImageUse,
   type BlobPeers,
+  type LoadedFor,
   type LocalBlobs,
   type PeerSource,
 } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { type RegistryOptions, RegistryProcess } from "../registry/registry-process.ts";
+import { BlobAccess } from "./blob-access.ts";
 import { BlobStore } from "./blob-store.ts";
 import { DiskSpace, type DropLogs } from "./disk-space.ts";
 import { Holds } from "./holds.ts";
@@ -53,6 +55,7 @@ import { fromHolders, withPeers } from "./peer-source.ts";
 import { ServedBlobs } from "./served-blobs.ts";
 import { SharedTask } from "./shared-task.ts";
 import {
+  allNamespaces,
   isVisibleTo,
   loginsFor,
   mayUseImage,
@@ -115,7 +118,7 @@ const summariesKept = 256;
 type EnsureOptions = Parameters<ImageStore["ensure"]>[1];
 interface PullTerms {
   readonly digest: string | undefined;
-  /** The only namespace that gets access to the image. */
+  /** The only namespace that gets access to a private image. */
   readonly namespace: string | undefined;
   readonly isStandby: boolean | undefined;
 }
@@ -158,7 +161,8 @@ export class OciImageStore implements ImageStore, ImageExchange {
     const disk = new DiskSpace(root, options, ports.dropLogs);
     this.#index = new ImageIndex(ports, join(root, "index.json"));
     this.#blobs = new BlobStore(join(root, "blobs"), staging);
-    this.#served = new ServedBlobs(this.#blobs, holds);
+    const access = new BlobAccess(this.#index, this.#blobs);
+    this.#served = new ServedBlobs(this.#blobs, holds, access);
     this.#layers = new LayerStore({
       directory: join(root, "layers"),
       staging,
@@ -169,7 +173,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
       parallelUnpacks: options.parallelUnpacks,
     });
     this.#registries = new RegistryProcess(ports, options.registryCommand, options);
-    const stores = { index: this.#index, blobs: this.#blobs, layers: this.#layers, holds, disk, log };
+    const stores = { index: this.#index, blobs: this.#blobs, layers: this.#layers, holds, disk, log, access };
     this.#sweeper = new ImageSweep({ ...ports, ...stores });
     const freeUpSpace = async (bytes: number, isStandby: boolean): Promise<void> => {
       if (isStandby) return this.#sweeper.makeRoomForStandby(bytes, this.#unused());
@@ -218,7 +222,11 @@ export class OciImageStore implements ImageStore, ImageExchange {
     const parsed =
       digest === undefined || named.version === digest ? named : parseReference(`${reference}@${digest}`);
     await this.#open();
-    const known = this.#index.lookUp(parsed).find((one) => mayUseImage(one, access?.namespace));
+    // Without `access`, the node itself or an operator needs a loaded image.
+    const mayUse = (one: ImageRecord): boolean =>
+      (access === undefined && (from !== undefined || one.origin === "node")) ||
+      mayUseImage(this.#image(one, reference), access?.namespace);
+    const known = this.#index.lookUp(parsed).find(mayUse);
     const tag = from?.isTagged === true && !named.isDigest ? named : undefined;
     // A digest reference is immutable, so it never needs another pull.
     if (known !== undefined && (policy !== "always" || parsed.isDigest)) {
@@ -243,7 +251,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
             return await tryLogins(logins, (login) =>
               this.#pull(
                 { ...named, login },
-                { digest, isStandby, namespace: login && own?.namespace },
+                { digest, isStandby, namespace: access?.namespace },
                 signal,
                 report,
               ),
@@ -317,6 +325,10 @@ export class OciImageStore implements ImageStore, ImageExchange {
     this.#use = use;
   }
 
+  grantLoads(loadedFor: LoadedFor): void {
+    this.#index.loadedFor = loadedFor;
+  }
+
   emptyDevicesWhile(isEnabled: () => boolean): void {
     this.#emptiesDevices = isEnabled;
   }
@@ -367,24 +379,26 @@ export class OciImageStore implements ImageStore, ImageExchange {
 
   async #pull(
     reference: ImageReference,
-    { digest, namespace, isStandby }: PullTerms,
+    { digest, ...terms }: PullTerms,
     signal: AbortSignal,
     report: (progress: PullProgress) => void,
   ): Promise<ImageRecord> {
-    const commit = (record: ImageRecord) => this.#index.put(privateTo(namespace, record));
+    const owner = reference.login && terms.namespace;
+    const commit = (record: ImageRecord) => this.#index.put(privateTo(owner, record));
     return this.#registries.during(async (source) => {
       const files = withPeers(source, this.#peers);
-      const request = { reference, source: files, origin: "registry", isStandby, report, commit } as const;
+      const request = { ...terms, reference, source: files, origin: "registry", report, commit } as const;
       if (digest !== undefined) {
         const isTagged =
-          isStandby !== true && (await source.digestOf(reference, signal).catch(unlessNotFound)) === digest;
+          terms.isStandby !== true &&
+          (await source.digestOf(reference, signal).catch(unlessNotFound)) === digest;
         if (isTagged) return this.#puller.pull({ ...request, digest }, signal);
         const nameless = { ...reference, version: digest, isDigest: true };
         const replaced = (record: ImageRecord) => commit({ ...record, isReplaced: true });
         return this.#puller.pull({ ...request, reference: nameless, commit: replaced }, signal);
       }
       const known = this.#index.get(formatReference(reference));
-      if (known?.origin === "registry" && mayUseImage(known, namespace)) {
+      if (known?.origin === "registry" && mayUseImage(known, owner)) {
         const currentDigest = await source.digestOf(reference, signal);
         if (currentDigest === known.sourceDigest && (await isComplete(this.#blobs, known))) return known;
       }
@@ -401,10 +415,16 @@ export class OciImageStore implements ImageStore, ImageExchange {
   ): Promise<ImageRecord> {
     if (this.#peers === undefined) throw notHere(reference.written);
     const source = fromHolders(this.#peers.holders(reference.written, nodes));
-    const commit = (record: ImageRecord) =>
-      this.#index.put(privateTo(namespace, { ...record, isReplaced: reference.isDigest }));
+    const commit = async (record: ImageRecord): Promise<void> => {
+      // An index can list any manifest for this node's platform, including one of another namespace.
+      if (pulled?.manifests?.includes(record.digest) === false) throw notHere(reference.written);
+      await this.#index.put(privateTo(namespace, { ...record, isReplaced: reference.isDigest }));
+    };
     const origin = pulled === undefined ? "node" : "registry";
-    return this.#puller.pull({ reference, digest, source, origin, isStandby, report, commit }, signal);
+    return this.#puller.pull(
+      { reference, digest, source, origin, isTrusted: true, isStandby, report, commit },
+      signal,
+    );
   }
 
   async #record(reference: string): Promise<ImageRecord> {
@@ -461,13 +481,14 @@ export class OciImageStore implements ImageStore, ImageExchange {
   }
 
   #image(record: ImageRecord, reference: string): Image {
+    const namespaces = this.#index.namespacesOf(record);
     return {
       reference,
       digest: record.digest,
       layers: distinctLayers(record.layers).map((name) => this.#layers.path(name)),
       config: record.config,
       sizeBytes: record.sizeBytes,
-      ...(record.namespaces && { namespaces: record.namespaces }),
+      ...(!namespaces.includes(allNamespaces) && { namespaces }),
     };
   }
 

@@ -10,6 +10,7 @@ import { BlobWriter, writeBlob } from "./blob-file.ts";
 import { digestMismatch, sha256 } from "./digest.ts";
 import type { BlobSink, ImageFiles, TransferOptions } from "./image-source.ts";
 import { type Descriptor, manifestBytesMax } from "./manifest.ts";
+import { repositoryName, type ImageReference } from "./reference.ts";
 
 /** Returns a source that reads everything from `holders`. Manifests must be requested by digest. */
 export function fromHolders(holders: BlobHolders): ImageFiles {
@@ -73,7 +74,7 @@ export function withPeers(registry: ImageFiles, peers: BlobPeers | undefined): I
       const file = await open(path, "r+");
       try {
         await peers.download(
-          new PartialFile({ file, download, sample, onBytes }, descriptor, reference.registry),
+          new PartialFile({ file, download, sample, onBytes }, descriptor, reference),
           signal,
         );
       } finally {
@@ -97,15 +98,17 @@ class PartialFile implements PartialBlob {
   readonly digest: string;
   readonly size: number;
   readonly registry: string;
+  readonly repository: string;
   received = 0;
   readonly #ports: PartialFilePorts;
   readonly #writer: BlobWriter;
 
-  constructor(ports: PartialFilePorts, { digest, size }: Descriptor, registry: string) {
+  constructor(ports: PartialFilePorts, { digest, size }: Descriptor, reference: ImageReference) {
     this.#ports = ports;
     this.digest = digest;
     this.size = size;
-    this.registry = registry;
+    this.registry = reference.registry;
+    this.repository = repositoryName(reference);
     this.#writer = new BlobWriter(ports.file, (bytes) => this.#count(bytes));
   }
 

@@ -71,3 +71,7 @@ export function formatReference(reference: ImageReference): string {
 export function isDigest(text: string): boolean {
   return digestPattern.test(text);
 }
+
+export function repositoryName({ registry, repository }: ImageReference): string {
+  return `${registry}/${repository}`;
+}

@@ -2,6 +2,7 @@
 import { type FileHandle, open } from "node:fs/promises";
 import { isErrno } from "../../../linux/files.ts";
 import type { BlobRange, LocalBlobs } from "../../../ports/image-store.ts";
+import type { BlobAccess } from "./blob-access.ts";
 import type { BlobStore } from "./blob-store.ts";
 import type { Holds } from "./holds.ts";
 import { isDigest } from "./reference.ts";
@@ -15,9 +16,11 @@ interface Archive {
 export class ServedBlobs implements LocalBlobs {
   readonly #blobs: BlobStore;
   readonly #holds: Holds;
+  readonly #access: BlobAccess;
   readonly #archives = new Set<Archive>();
 
-  constructor(blobs: BlobStore, holds: Holds) {
+  constructor(blobs: BlobStore, holds: Holds, access: BlobAccess) {
+    this.#access = access;
     this.#blobs = blobs;
     this.#holds = holds;
   }
@@ -37,12 +40,13 @@ export class ServedBlobs implements LocalBlobs {
     }
   }
 
-  async *read({ digest, offset, length }: BlobRange): AsyncGenerator<Uint8Array> {
+  async *read({ digest, offset, length, scopes }: BlobRange): AsyncGenerator<Uint8Array> {
     const release = this.#holds.hold([digest]);
     let file: FileHandle | undefined;
     try {
-      file = await this.#open(digest);
-      if (file === undefined) return yield* this.#readArchived({ digest, offset, length });
+      file = await this.#open(digest, scopes);
+      if (file === undefined)
+        return scopes ? undefined : yield* this.#readArchived({ digest, offset, length });
       for (let done = 0; done < length;) {
         const chunk = new Uint8Array(Math.min(chunkBytes, length - done));
         const { bytesRead } = await file.read(chunk, 0, chunk.length, offset + done);
@@ -72,18 +76,20 @@ export class ServedBlobs implements LocalBlobs {
       }
   }
 
-  async #open(digest: string): Promise<FileHandle | undefined> {
+  async #open(digest: string, scopes?: readonly string[]): Promise<FileHandle | undefined> {
     if (!isDigest(digest)) return undefined;
-    // The partial file comes first, because it may be renamed between the two attempts.
-    const partial = this.#blobs.partialPath(digest);
-    const file = partial === undefined ? undefined : await openIfPresent(partial);
-    return file ?? openIfPresent(this.#blobs.path(digest));
+    const complete = async (): Promise<FileHandle | undefined> =>
+      scopes === undefined || (await this.#access.mayUseBlob(digest, scopes))
+        ? openIfPresent(this.#blobs.path(digest))
+        : undefined;
+    // The partial file may be renamed between the attempts.
+    return (await complete()) ?? (await openIfPresent(this.#blobs.partialPath(digest, scopes))) ?? complete();
   }
 }
 
-async function openIfPresent(path: string): Promise<FileHandle | undefined> {
+async function openIfPresent(path: string | undefined): Promise<FileHandle | undefined> {
   try {
-    return await open(path, "r");
+    return path === undefined ? undefined : await open(path, "r");
   } catch (error) {
     if (isErrno(error, "ENOENT")) return undefined;
     throw error;

@@ -4,6 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { runAgainst } from "../../testing/cli-harness.ts";
+import { userAt } from "../../../../test/callers.ts";
 
 const docker = '#!/bin/sh\nif [ "$1" = save ]; then printf %s "$ARCHIVE" >image.tar; fi\n';
 let node: MemoryNode;
@@ -43,24 +44,48 @@ async function buildsAfter(words: string, build = ""): Promise<string> {
     .join();
 }
 
-test("production keeps its build after a build for staging, until restart --pull always", async () => {
+test("production keeps its build after a build for staging", async () => {
   await buildsAfter("apply --build -n shop", "released");
   await buildsAfter("apply --build -n staging", "untested");
   expect(await buildsAfter("restart shop/web")).toBe("released,untested");
   expect(await muster("plan -n shop --pull always")).toMatchObject({ code: 0 });
   compose("environment: {A: b}", 'worker: {image: "app:1"}');
   expect(await buildsAfter("apply -n shop")).toBe("released,released,untested");
-  expect(await buildsAfter("restart shop/web --pull always")).toBe("released,untested,untested");
+  expect(await buildsAfter("restart shop/web --pull always")).toBe("released,released,untested");
+});
+
+test("a namespace's first deployment gets neither the build nor the load of another namespace", async () => {
+  await buildsAfter("apply --build -n staging", "untested");
+  await muster("image load - --name app:1", "default");
+  const { code, errors } = await muster("apply -n shop");
+  expect([code, errors]).toEqual([
+    1,
+    expect.stringContaining("docker save app:1 | muster image load -n shop -"),
+  ]);
+  await muster("image load - -A --name app:1", "shared");
+  expect(await buildsAfter("apply -n shop")).toBe("shared,untested");
+  expect((await muster("image ls --loaded")).out).toMatch(/^app:1 .* amd64 +\* +n1$/m);
+});
+
+test("an editor sees no image of another namespace, even under a tag of its own", async () => {
+  await buildsAfter("apply --build -n shop", "released");
+  await buildsAfter("apply --build -n staging", "untested");
+  const editor = userAt(node, { name: "ann", role: "editor", namespaces: ["shop"] });
+  const seen = [await editor.client.images(), await editor.client.loadedImages()];
+  expect(seen).toMatchObject([[], [{ namespaces: ["shop"], loads: [{}] }]]);
+  expect(JSON.stringify(seen)).not.toMatch(/untested|staging/);
+  expect(await editor.client.image("app:1").catch(String)).toContain("no deployment in your namespaces");
+  await editor.close();
 });
 
 test("a restart takes an image load, and after a rollback only a repeated load", async () => {
   await buildsAfter("apply --build", "built");
-  await muster("image load - --name app:1", "loaded");
+  await muster("image load - -n shop --name app:1", "loaded");
   expect(await buildsAfter("restart shop/web")).toBe("loaded");
   expect(await buildsAfter("rollout undo shop/web")).toBe("built");
   expect((await muster("restart shop/web")).errors).toContain("was rolled back");
   expect(await buildsAfter("restart shop/web")).toBe("built");
-  await muster("image load - --name app:1", "loaded");
+  await muster("image load - -n shop --name app:1", "loaded");
   expect(await buildsAfter("restart shop/web")).toBe("loaded");
 });
 

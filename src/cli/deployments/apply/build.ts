@@ -6,7 +6,8 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { loadedImagesOf, loadsOfTag } from "../../../client/queries/loaded-images.ts";
 import { deploymentsIn } from "../../../model/deployment/declaration.ts";
 import { canonicalReference } from "../../../model/images/image-name.ts";
-import { taggedOf } from "../../../model/images/pin.ts";
+import { pinnedReference, taggedOf } from "../../../model/images/pin.ts";
+import { mayUseImage } from "../../../model/images/pull-access.ts";
 import type { LoadedImage } from "../../../model/images/loaded-image.ts";
 import { ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
 import {
@@ -23,7 +24,9 @@ import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import type { ImageBuild } from "../../../manifest/compose/services/service-context.ts";
 
-type BuildResult = BuiltImage & { readonly image: string };
+/** `namespaces` are those of the deployments that use the image. */
+type NeededBuild = ImageBuild & { readonly namespaces: readonly string[] };
+type BuildResult = BuiltImage & { readonly image: string; readonly namespace: string };
 
 interface LoadedBuild {
   readonly image: string;
@@ -46,7 +49,7 @@ export async function buildImages(
   if ((await client.self()).role !== "operator")
     throw new ProblemError({
       code: "forbidden",
-      message: "--build needs the operator role, because all namespaces share the images that it loads",
+      message: "--build needs the operator role, because it loads images onto the machines",
       next: "push the images to a registry, and apply without --build",
     });
   const runnable = await runnableBuilds(client, builds, context);
@@ -62,7 +65,8 @@ export async function buildImages(
           `building ${image} for linux/${architecture} with ${builder.name}\n`,
         );
         const folder = join(directory, String(results.length));
-        results.push({ image, ...(await buildImage(builder, build, { architecture, folder }, context)) });
+        const built = await buildImage(builder, build, { architecture, folder }, context);
+        results.push(...build.namespaces.map((namespace) => ({ image, namespace, ...built })));
       }
     for (const { image, digest } of await loadResults(client, results, context)) {
       digests.set(canonicalReference(image), digest);
@@ -72,11 +76,13 @@ export async function buildImages(
     rmSync(directory, { recursive: true, force: true });
   }
   const images = await loadedImagesOf(client);
-  for (const { reference, architecture } of images) {
+  for (const { reference, architecture, ...owners } of images) {
     const build = runnable.find(({ image }) => canonicalReference(image) === canonicalReference(reference));
+    const namespace = build?.namespaces.find((one) => mayUseImage(owners, one));
+    if (build === undefined || namespace === undefined) continue;
     // The newest load selects the images of all architectures, but it may belong to a concurrent apply.
-    const load = loadsOfTag(images, reference).find(({ digest }) => ownDigests.has(digest));
-    if (build === undefined || load === undefined) continue;
+    const load = loadsOfTag(images, reference, namespace).find(({ digest }) => ownDigests.has(digest));
+    if (load === undefined) continue;
     digests.set(canonicalReference(reference), load.digest);
     if (!build.architectures.includes(architecture))
       await context.console.writeError(
@@ -96,22 +102,27 @@ async function loadResults(
   const inFleet = await loadedImagesOf(client);
   const done: LoadedBuild[] = [];
   const archives = new Map<string, string>();
-  const toLoad: (readonly [image: string, path: string])[] = [];
+  const toLoad: (readonly [image: string, path: string, namespace: string])[] = [];
   for (const result of results) {
-    const { image, id } = result;
+    const { image, id, namespace } = result;
     const digest = await presentDigest(client, inFleet, result);
     if (digest === undefined) {
       const path = archives.get(id) ?? (await result.exportArchive());
       archives.set(id, path);
-      toLoad.push([image, path]);
+      toLoad.push([image, path, namespace]);
     } else {
       done.push({ image, digest });
       await console.writeError(`${image} is unchanged, and the fleet has it\n`);
     }
   }
   const warned = new Set<string>();
-  for (const [at, [image, path]] of toLoad.entries()) {
-    const loaded = await loadArchive(client, { path, label: image }, { name: image, build: true }, context);
+  for (const [at, [image, path, namespace]] of toLoad.entries()) {
+    const loaded = await loadArchive(
+      client,
+      { path, label: image },
+      { name: image, namespace, build: true },
+      context,
+    );
     await console.writeError(loaded.map((one) => `loaded ${formatImage(one)}`).join(""));
     done.push(...loaded.map(({ digest }) => ({ image, digest })));
     // An earlier load would warn about the architectures that are still to come.
@@ -126,11 +137,11 @@ async function loadResults(
 async function presentDigest(
   client: MusterClient,
   inFleet: readonly LoadedImage[],
-  { image, id }: BuildResult,
+  { image, id, namespace }: BuildResult,
 ): Promise<string | undefined> {
-  const [newest] = loadsOfTag(inFleet, image);
+  const [newest] = loadsOfTag(inFleet, image, namespace);
   if (newest === undefined) return undefined;
-  const details = await client.image(image).catch(ignoreRefusal);
+  const details = await client.image(pinnedReference({ image, digest: newest.digest })).catch(ignoreRefusal);
   return details?.digest === newest.digest && [details.id, details.digest].includes(id)
     ? newest.digest
     : undefined;
@@ -139,9 +150,9 @@ async function presentDigest(
 /** Drops the platforms that no running machine has, because such a machine must load the image. */
 async function runnableBuilds(
   client: MusterClient,
-  builds: readonly ImageBuild[],
+  builds: readonly NeededBuild[],
   { console }: CliContext,
-): Promise<readonly ImageBuild[]> {
+): Promise<readonly NeededBuild[]> {
   const nodes = await client.reachableNodes();
   const isPresent = (wanted: string): boolean =>
     nodes.some(
@@ -163,18 +174,17 @@ async function runnableBuilds(
 }
 
 /** Returns one build for each image that a selected deployment uses, in the order of `depends_on`. */
-function neededBuilds({ declarations, composed }: Declared): readonly ImageBuild[] {
-  const used = new Set(
-    deploymentsIn(declarations).flatMap(({ template }) =>
-      taggedOf(template).map(({ image }) => canonicalReference(image)),
-    ),
-  );
+function neededBuilds({ declarations, composed }: Declared): readonly NeededBuild[] {
+  const users = (image: string): readonly string[] =>
+    deploymentsIn(declarations)
+      .filter(({ template }) => taggedOf(template).some((one) => canonicalReference(one.image) === image))
+      .map(({ namespace }) => namespace);
   const needed = new Map<string, { readonly service: string; readonly build: ImageBuild }>();
   for (const { name: service } of composed?.specs ?? []) {
     const build = composed?.builds.get(service);
     if (build === undefined) continue;
     const image = canonicalReference(build.image);
-    if (!used.has(image)) continue;
+    if (users(image).length === 0) continue;
     const first = needed.get(image) ?? { service, build };
     if (!Bun.deepEquals({ ...first.build, image }, { ...build, image }))
       throw usageFailure(
@@ -183,5 +193,5 @@ function neededBuilds({ declarations, composed }: Declared): readonly ImageBuild
       );
     needed.set(image, first);
   }
-  return [...needed.values()].map(({ build }) => build);
+  return [...needed].map(([image, { build }]) => ({ ...build, namespaces: [...new Set(users(image))] }));
 }

@@ -7,7 +7,8 @@ import { defined } from "../../../model/assert.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 
 let node: MemoryNode;
-const refusal = "default/web: there is no image web:typo in its registry or in the fleet";
+const refusal =
+  "default/web: there is no image web:typo in its registry, and none is loaded for this namespace";
 const apply = (manifest: string) => node.muster("apply -f -", manifest);
 const names = async (): Promise<readonly string[]> =>
   (await new MusterClient(node.socketPath).deployments(undefined)).map(({ name }) => name);
@@ -57,7 +58,7 @@ test("an update to a missing image is refused, and each image is read once", asy
   using reads = spyOn(MusterClient.prototype, "imagePorts");
   expect((await apply("{name: web, image: 'web:typo'}")).errors).toContain(refusal);
   expect((await node.muster("apply -f -", "{name: web, image: web, replicas: 2}")).code).toBe(0);
-  expect(reads.mock.calls).toEqual([["web:typo"]]);
+  expect(reads.mock.calls).toEqual([["web:typo", "default"]]);
 });
 
 test("an image that only another machine has is accepted", async () => {

@@ -21,9 +21,11 @@ export interface LoadEntry {
   readonly loadedAtMs: number;
   /** True once a user has removed the tag, or pulled it from its registry. Pins still find the image. */
   readonly isRemoved: boolean;
+  /** The namespaces that may use the load, or `allNamespaces`. Protocol 6 records none, and lets all use it. */
+  readonly namespaces?: readonly string[];
   /** The nodes that keep a copy. Empty once a user has deleted the image. */
   readonly holders: readonly NodeId[];
-  /** Counts the changes of `holders` and `loadedAtMs`. */
+  /** Counts the changes of `holders`, `namespaces` and `loadedAtMs`. */
   readonly revision: number;
 }
 
@@ -40,6 +42,7 @@ function text(entry: LoadEntry): string {
     isRemoved,
     holders,
     revision,
+    ...(entry.namespaces === undefined ? [] : [entry.namespaces]),
   ]);
 }
 
@@ -47,6 +50,8 @@ function compare(a: LoadEntry, b: LoadEntry): number {
   return (
     a.version - b.version ||
     Number(a.isRemoved) - Number(b.isRemoved) ||
+    // A node with protocol 6 drops the field from its copy.
+    Number(a.namespaces !== undefined) - Number(b.namespaces !== undefined) ||
     a.revision - b.revision ||
     compareText(text(a), text(b))
   );
@@ -62,6 +67,7 @@ export const loadedImages: Kind<LoadEntry> = {
     sizeBytes: countSchema,
     loadedAtMs: countSchema,
     isRemoved: v.boolean(),
+    namespaces: v.exactOptional(v.pipe(v.array(textSchema), v.readonly())),
     holders: v.pipe(v.array(idSchema), v.maxLength(16)),
     revision: countSchema,
   }),

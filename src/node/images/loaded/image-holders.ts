@@ -23,6 +23,7 @@ export interface ImageHoldersPorts extends LoadResolverPorts {
   readonly logger: Logger;
   /** Returns the states of the active deployments whose cohorts this node is in. */
   readonly cohortStates: () => readonly CohortState[];
+  readonly assignNamespaces: () => Promise<void>;
 }
 
 export interface CopyOptions {
@@ -168,6 +169,7 @@ export class ImageHolders {
   async #check(): Promise<void> {
     const { record, resolver, cohortStates, fleet } = this.#ports;
     if (!record.hasCaughtUp) return;
+    await this.#ports.assignNamespaces();
     for (const entry of record.takeForgotten()) await this.#deleteUnused(entry);
     const { alive } = fleet();
     for (const entry of record.index.held()) await this.#attempt(entry, () => this.#repair(entry, alive));

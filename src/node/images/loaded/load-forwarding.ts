@@ -1,4 +1,5 @@
 /** Passes an image that this node cannot run to a member of its architecture, which loads it for the fleet. */
+import type { LoadOptions } from "../../../api/images.ts";
 import type { Members } from "../../../core/cohort/messages.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -18,7 +19,7 @@ export interface LoadForwardingPorts {
   readonly clock: Clock;
   readonly fleet: () => Members;
   readonly refusal: (reference: string) => string | undefined;
-  readonly publish: (image: Image, isBuild: boolean, signal: AbortSignal) => Promise<ImageDistribution>;
+  readonly publish: (image: Image, options: LoadOptions, signal: AbortSignal) => Promise<ImageDistribution>;
 }
 
 interface Loaded {
@@ -44,18 +45,21 @@ export class LoadForwarding {
   constructor(ports: LoadForwardingPorts) {
     this.#ports = ports;
     const { peers, clock } = ports;
-    peers.handle(methods.forwardLoadedImage, (from, { reference, digest, startedMs, isBuild = false }) => {
-      const key = [from, reference, digest, startedMs].join();
-      let loading = this.#incoming.get(key);
-      if (loading === undefined) {
-        loading = this.#load(from, reference, digest, isBuild);
-        this.#incoming.set(key, loading);
-        void loading
-          .then(() => pause(clock, callTimeoutMs, this.#closing.signal))
-          .then(() => this.#incoming.delete(key));
-      }
-      return Promise.race([loading, pause(clock, longPollMs).then(() => ({}))]);
-    });
+    peers.handle(
+      methods.forwardLoadedImage,
+      (from, { reference, digest, startedMs, isBuild = false, ...owner }) => {
+        const key = [from, reference, digest, startedMs, owner.namespace].join();
+        let loading = this.#incoming.get(key);
+        if (loading === undefined) {
+          loading = this.#load(from, reference, digest, { build: isBuild, ...owner });
+          this.#incoming.set(key, loading);
+          void loading
+            .then(() => pause(clock, callTimeoutMs, this.#closing.signal))
+            .then(() => this.#incoming.delete(key));
+        }
+        return Promise.race([loading, pause(clock, longPollMs).then(() => ({}))]);
+      },
+    );
   }
 
   close(): void {
@@ -63,7 +67,7 @@ export class LoadForwarding {
   }
 
   /** Resolves once a member has loaded the image. Rejects with ProblemError. */
-  async forward(image: ForeignImage, isBuild: boolean, signal: AbortSignal): Promise<Loaded> {
+  async forward(image: ForeignImage, options: LoadOptions, signal: AbortSignal): Promise<Loaded> {
     const { fleet, peers, discovery } = this.#ports;
     const refuse = (next: string): never => {
       throw new ProblemError({ code: "image-failed", message: image.reason, next });
@@ -85,7 +89,7 @@ export class LoadForwarding {
       );
     const failures: string[] = [];
     for (const { id, name } of nodes.slice(0, attemptsMax)) {
-      const { loaded, failure } = await this.#send(id, image, isBuild, signal);
+      const { loaded, failure } = await this.#send(id, image, options, signal);
       if (loaded !== undefined) return loaded;
       failures.push(`${name}: ${failure}`);
     }
@@ -99,11 +103,17 @@ export class LoadForwarding {
   async #send(
     node: NodeId,
     { reference, digest }: ForeignImage,
-    isBuild: boolean,
+    { build: isBuild = false, namespace }: LoadOptions,
     signal: AbortSignal,
   ): Promise<Result> {
     const { peers, clock } = this.#ports;
-    const request = { reference, digest, isBuild, startedMs: Math.floor(clock.wallMs()) };
+    const request = {
+      reference,
+      digest,
+      isBuild,
+      startedMs: Math.floor(clock.wallMs()),
+      ...(namespace && { namespace }),
+    };
     for (;;) {
       signal.throwIfAborted();
       const result = await peers
@@ -113,7 +123,7 @@ export class LoadForwarding {
     }
   }
 
-  async #load(sender: NodeId, reference: string, digest: string, isBuild: boolean): Promise<Result> {
+  async #load(sender: NodeId, reference: string, digest: string, options: LoadOptions): Promise<Result> {
     const { images, publish } = this.#ports;
     const { signal } = this.#closing;
     const refusal = this.#ports.refusal(reference);
@@ -124,7 +134,7 @@ export class LoadForwarding {
         digest,
         from: { nodes: [sender], isTagged: true },
       });
-      return { loaded: { image, distribution: await publish(image, isBuild, signal) } };
+      return { loaded: { image, distribution: await publish(image, options, signal) } };
     } catch (error) {
       return { failure: errorMessage(error) };
     }

@@ -5,12 +5,18 @@ import { canonicalReference } from "../../../model/images/image-name.ts";
 import { isBuild } from "../../../model/images/load-choice.ts";
 import { wasmArchitecture } from "../../../model/images/loaded-image.ts";
 import { pinnedReference } from "../../../model/images/pin.ts";
+import { allNamespaces, isVisibleTo, mayUseImage } from "../../../model/images/pull-access.ts";
 
 export const loadsMax = 1_000;
 export const loadsPerTag = 20;
 
 export function runsOn(entry: Pick<LoadEntry, "architecture">, architecture: string | undefined): boolean {
   return entry.architecture === architecture || entry.architecture === wasmArchitecture;
+}
+
+/** Returns whether every namespace that may use `other` may also use `load`. */
+export function covers(load: Pick<LoadEntry, "namespaces">, other: Pick<LoadEntry, "namespaces">): boolean {
+  return (other.namespaces ?? [allNamespaces]).every((namespace) => mayUseImage(load, namespace));
 }
 
 /** Returns whether a user has deleted the image. After a pull of its tag, a load is removed but keeps its holders. */
@@ -40,14 +46,15 @@ export class LoadIndex {
     return this.#byTag.get(key) ?? this.#byDigest.get(key) ?? [];
   }
 
-  /** Returns the last load of a tag for each architecture, newest first, among the loads that `counts` accepts. */
+  /** Returns the last load of a tag for each architecture and namespace, newest first, among those that `counts`. */
   currentOf(tag: string, counts: (entry: LoadEntry) => boolean = () => true): readonly LoadEntry[] {
-    const current: LoadEntry[] = [];
-    for (const entry of this.#byTag.get(canonicalReference(tag))?.filter(counts) ?? []) {
-      if (entry.isRemoved) break;
-      if (!current.some((newer) => runsOn(newer, entry.architecture))) current.push(entry);
-    }
-    return current;
+    const last: LoadEntry[] = [];
+    for (const entry of this.#byTag.get(canonicalReference(tag))?.filter(counts) ?? [])
+      if (
+        !last.some((newer) => (newer.isRemoved || runsOn(newer, entry.architecture)) && covers(newer, entry))
+      )
+        last.push(entry);
+    return last.filter(({ isRemoved }) => !isRemoved);
   }
 
   /** Returns the loads that holders keep: the current ones, and the last `image load`, which a restart may take. */
@@ -59,10 +66,9 @@ export class LoadIndex {
     return [...this.#byTag.keys()].flatMap((tag) => this.heldOf(tag));
   }
 
-  /** Returns a tag's loads back to its oldest current one. Marking one as removed would hide a current load. */
-  sinceCurrent(tag: string): readonly LoadEntry[] {
-    const oldest = this.currentOf(tag).at(-1)?.version ?? Infinity;
-    return this.loadsOf(tag).filter(({ version }) => version >= oldest);
+  /** Returns the current loads that would be hidden if `load` were marked as removed. */
+  hiddenBy(load: LoadEntry): readonly LoadEntry[] {
+    return this.currentOf(load.reference).filter((one) => one.version <= load.version && covers(load, one));
   }
 
   current(): readonly LoadEntry[] {
@@ -73,8 +79,8 @@ export class LoadIndex {
     return this.currentOf(reference).some((entry) => entry.digest === digest);
   }
 
-  pinned(tag: string, digest: string): LoadEntry | undefined {
-    return this.loadsOf(tag).find((entry) => entry.digest === digest);
+  pinned(tag: string, digest: string, namespaces?: readonly string[]): LoadEntry | undefined {
+    return this.loadsOf(tag).find((entry) => entry.digest === digest && isVisibleTo(entry, namespaces));
   }
 
   /**
@@ -84,7 +90,8 @@ export class LoadIndex {
   variantOf(pinned: LoadEntry, architecture: string): LoadEntry | undefined {
     if (runsOn(pinned, architecture)) return pinned;
     const fitting = this.loadsOf(pinned.reference).filter(
-      (entry) => runsOn(entry, architecture) && (pinned.isRemoved || !entry.isRemoved),
+      (entry) =>
+        runsOn(entry, architecture) && covers(entry, pinned) && (pinned.isRemoved || !entry.isRemoved),
     );
     return (
       fitting.find(({ version }) => version <= pinned.version) ?? fitting.findLast((entry) => !isBuild(entry))
@@ -93,10 +100,12 @@ export class LoadIndex {
 
   /**
    * Returns the entries that a new load may overwrite, the best first: those beyond the last `loadsPerTag` of
-   * its tag and architecture. A full record also gives up removed loads, and then any replaced ones.
+   * its tag, architecture and namespace. A full record also gives up removed loads, and then any replaced ones.
    */
-  obsolete({ reference, architecture }: Pick<LoadEntry, "reference" | "architecture">): readonly LoadEntry[] {
-    const own = this.loadsOf(reference).filter((entry) => entry.architecture === architecture);
+  obsolete(load: Pick<LoadEntry, "reference" | "architecture" | "namespaces">): readonly LoadEntry[] {
+    const own = this.loadsOf(load.reference).filter(
+      (entry) => entry.architecture === load.architecture && covers(load, entry),
+    );
     const surplus = own.slice(loadsPerTag - 1).toReversed();
     if (this.entries.length < loadsMax) return surplus;
     const current = new Set(this.current());
@@ -109,7 +118,11 @@ export class LoadIndex {
     const architectures = [...new Set(this.entries.map(({ architecture }) => architecture))];
     const loads = references
       .flatMap((reference) => this.loadsOf(reference))
-      .filter((load) => this.pinned(load.reference, load.digest) === load);
+      .filter(
+        (load) =>
+          this.loadsOf(load.reference).find((one) => one.digest === load.digest && covers(one, load)) ===
+          load,
+      );
     return new Set(loads.flatMap((load) => architectures.flatMap((one) => this.variantOf(load, one) ?? [])));
   }
 }

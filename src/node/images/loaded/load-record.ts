@@ -13,7 +13,7 @@ import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { FleetRecord, type FleetRecordPorts } from "../../fleet/directory/fleet-record.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import { PersistedRecord } from "../../turn/persisted-record.ts";
-import { digestReference, LoadIndex, loadsMax } from "./load-index.ts";
+import { covers, digestReference, isDeleted, LoadIndex, loadsMax } from "./load-index.ts";
 import { neededLoads } from "./load-use.ts";
 
 export interface LoadRecordPorts extends FleetRecordPorts {
@@ -21,7 +21,7 @@ export interface LoadRecordPorts extends FleetRecordPorts {
   readonly recordChanged: () => void;
 }
 
-type Load = Pick<LoadEntry, "reference" | "digest" | "architecture" | "sizeBytes">;
+type Load = Pick<LoadEntry, "reference" | "digest" | "architecture" | "sizeBytes" | "namespaces">;
 
 const writeAttemptsMax = 3;
 
@@ -109,6 +109,11 @@ export class LoadRecord {
    */
   async add(load: Load, isBuild: boolean, pinned: () => Promise<readonly string[]>): Promise<LoadEntry> {
     await this.#record.read();
+    // A pin still finds a deleted load, and would get the new copies for that load's namespaces.
+    const deleted = this.#index
+      .loadsOf(digestReference(load))
+      .filter((one) => isDeleted(one) && !covers(load, one));
+    if (deleted.length > 0) await this.setNamespaces(deleted, () => []);
     // The responses to a broadcast may reveal a load with a higher version.
     for (let attempt = 0; attempt < writeAttemptsMax; attempt += 1) {
       const same = this.#currentLike(load);
@@ -143,6 +148,13 @@ export class LoadRecord {
     await this.#write([{ ...entry, holders, revision: entry.revision + 1 }]);
   }
 
+  async setNamespaces(
+    loads: readonly LoadEntry[],
+    of: (load: LoadEntry) => readonly string[],
+  ): Promise<void> {
+    await this.#write(loads.map((load) => ({ ...load, namespaces: of(load), revision: load.revision + 1 })));
+  }
+
   /** Returns whether this node's own image of that name was loaded after the fleet's. */
   isOverridden(tag: string): boolean {
     const version = this.#overrides[canonicalReference(tag)];
@@ -167,10 +179,12 @@ export class LoadRecord {
     await this.#record.save();
   }
 
-  #currentLike({ reference, digest, architecture }: Load): LoadEntry | undefined {
-    return this.#index
-      .currentOf(reference)
-      .find((one) => one.digest === digest && one.architecture === architecture);
+  /** Returns the entry of the same image and namespaces, unless a later load has replaced it in any of them. */
+  #currentLike(load: Load): LoadEntry | undefined {
+    const last = this.#index
+      .currentOf(load.reference)
+      .find((one) => one.architecture === load.architecture && (covers(one, load) || covers(load, one)));
+    return last?.digest === load.digest && covers(last, load) && covers(load, last) ? last : undefined;
   }
 
   #nextVersion(): number {

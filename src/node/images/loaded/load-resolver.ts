@@ -5,12 +5,13 @@ import { isBuild } from "../../../model/images/load-choice.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { imageSummaryOf, type Image, type ImageSummary } from "../../../model/images/image.ts";
 import { isTag, shortDigest, type Pin } from "../../../model/images/pin.ts";
+import { isVisibleTo } from "../../../model/images/pull-access.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { digestReference, runsOn } from "./load-index.ts";
+import { covers, digestReference, runsOn } from "./load-index.ts";
 import type { LoadRecord } from "./load-record.ts";
 import { throwWithPruneHint } from "./load-use.ts";
 
@@ -26,6 +27,9 @@ interface Source {
   readonly node: NodeId;
   readonly summary: ImageSummary;
 }
+
+/** The namespaces or patterns whose loads count. Undefined stands for all. */
+type Namespaces = readonly string[] | undefined;
 
 const findTimeoutMs = 2_000;
 /** The number of nodes that are asked for an image at the same time. */
@@ -47,34 +51,31 @@ export class LoadResolver {
   }
 
   /** Returns the loads of a tag or of `NAME@DIGEST`, newest first. */
-  async loadsOf(reference: string): Promise<readonly LoadEntry[]> {
-    await this.#ports.record.catchUp();
-    return this.knownLoadsOf(reference);
-  }
-
-  /** Like `loadsOf`, without synchronizing the record. */
-  knownLoadsOf(reference: string): readonly LoadEntry[] {
-    const { record } = this.#ports;
-    const loads = record.isOverridden(reference) ? [] : record.index.loadsOf(reference);
-    return loads[0]?.isRemoved === false ? loads.filter(({ isRemoved }) => !isRemoved) : [];
+  async loadsOf(reference: string, namespaces: Namespaces): Promise<readonly LoadEntry[]> {
+    const { record, images } = this.#ports;
+    await record.catchUp();
+    if (record.isOverridden(reference) && isVisibleTo((await images.find(reference)) ?? {}, namespaces))
+      return [];
+    const loads = record.index.loadsOf(reference).filter((load) => isVisibleTo(load, namespaces));
+    const [newest] = loads;
+    return loads.filter((load) => !load.isRemoved && !(newest?.isRemoved === true && covers(newest, load)));
   }
 
   /** Returns the load that a reference with this pin means, or undefined if the image has another source. */
-  async resolve(reference: string, pin?: Pin): Promise<LoadEntry | undefined> {
+  async resolve(reference: string, namespaces: Namespaces, pin?: Pin): Promise<LoadEntry | undefined> {
     const { record, images } = this.#ports;
-    if (pin === undefined) {
-      if (!isTag(reference) && (await images.find(reference)) !== undefined) return undefined;
-      await record.catchUp();
-      return this.#unpinned(reference);
-    }
+    const isLocal = (name: string): Promise<boolean> =>
+      images.find(name).then((image) => image !== undefined && isVisibleTo(image, namespaces));
+    const unpinned = async (): Promise<LoadEntry | undefined> =>
+      (await this.loadsOf(reference, namespaces)).find((load) => !isTag(reference) || !isBuild(load));
+    if (pin === undefined) return !isTag(reference) && (await isLocal(reference)) ? undefined : unpinned();
     if (pin.origin !== "node") return undefined;
-    const known = record.index.pinned(reference, pin.digest);
+    const known = record.index.pinned(reference, pin.digest, namespaces);
     if (known !== undefined) return known;
-    if ((await images.find(digestReference({ reference, digest: pin.digest }))) !== undefined)
-      return undefined;
+    if (await isLocal(digestReference({ reference, digest: pin.digest }))) return undefined;
     // The award may have arrived before the entry.
     await record.read();
-    return record.index.pinned(reference, pin.digest) ?? this.#unpinned(reference);
+    return record.index.pinned(reference, pin.digest, namespaces) ?? unpinned();
   }
 
   /** Returns whether a local image has its tag only from a load that the fleet has since removed. */
@@ -84,8 +85,8 @@ export class LoadResolver {
   }
 
   /** Returns whether a local image has its tag only from a build, which a replica may run only by a pin. */
-  needsPin({ image, digest }: Pick<Pin, "image" | "digest">): boolean {
-    const loads = this.knownLoadsOf(image).filter((load) => load.digest === digest);
+  async needsPin({ image, digest }: Pick<Pin, "image" | "digest">, namespaces: Namespaces): Promise<boolean> {
+    const loads = (await this.loadsOf(image, namespaces)).filter((load) => load.digest === digest);
     return loads.length > 0 && loads.every(isBuild);
   }
 
@@ -118,7 +119,9 @@ export class LoadResolver {
 
   fetch(entry: LoadEntry, nodes: readonly NodeId[], signal: AbortSignal, isStandby = false): Promise<Image> {
     const { images, record } = this.#ports;
-    const isTagged = record.index.isCurrent(entry) && !record.isOverridden(entry.reference);
+    // A node has one image for each tag, and the newest load of any namespace gets the tag.
+    const newest = record.index.currentOf(entry.reference).find((one) => runsOn(one, this.#architecture));
+    const isTagged = newest?.digest === entry.digest && !record.isOverridden(entry.reference);
     return images
       .ensure(entry.reference, { signal, isStandby, digest: entry.digest, from: { nodes, isTagged } })
       .catch(throwWithPruneHint);
@@ -126,7 +129,7 @@ export class LoadResolver {
 
   /** Points this node's tag to the fleet's image, if the tag is loaded. Rejects with ImageError. */
   async updateTag(reference: string, signal: AbortSignal): Promise<void> {
-    const load = await this.#newest(reference);
+    const load = await this.#newest(reference, undefined);
     const entry = load && this.ownVariant(load);
     if (entry === undefined) return;
     await this.ensure(entry, signal);
@@ -134,8 +137,8 @@ export class LoadResolver {
   }
 
   /** Describes a loaded image without fetching it. Rejects with ImageError. */
-  async summary(reference: string): Promise<ImageSummary | undefined> {
-    const entry = await this.#newest(reference);
+  async summary(reference: string, namespaces: Namespaces): Promise<ImageSummary | undefined> {
+    const entry = await this.#newest(reference, namespaces);
     if (entry === undefined) return undefined;
     const [holder] = await this.#query(entry, this.#liveHolders(entry));
     return (holder ?? (await this.#search(entry))[0])?.summary;
@@ -150,12 +153,10 @@ export class LoadResolver {
     return [...new Set([...holders, ...others])].slice(0, findBatch);
   }
 
-  async #newest(reference: string): Promise<LoadEntry | undefined> {
-    return isTag(reference) ? (await this.loadsOf(reference))[0] : this.resolve(reference);
-  }
-
-  #unpinned(reference: string): LoadEntry | undefined {
-    return this.knownLoadsOf(reference).find((load) => !isTag(reference) || !isBuild(load));
+  async #newest(reference: string, namespaces: Namespaces): Promise<LoadEntry | undefined> {
+    return isTag(reference)
+      ? (await this.loadsOf(reference, namespaces))[0]
+      : this.resolve(reference, namespaces);
   }
 
   #liveHolders({ holders }: Pick<LoadEntry, "holders">): readonly NodeId[] {

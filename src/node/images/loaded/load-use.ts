@@ -2,11 +2,12 @@
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
 import { imagesOf } from "../../../model/deployment/template.ts";
 import { pulledName, splitVersion } from "../../../model/images/image-name.ts";
+import { isBuild } from "../../../model/images/load-choice.ts";
 import { isTag, pinFor, pinnedReference, type Pin } from "../../../model/images/pin.ts";
 import type { DeploymentView, FormerVersionView } from "../../../model/views.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import { ImageError } from "../../../ports/image-store.ts";
-import { digestReference, isDeleted, type LoadIndex } from "./load-index.ts";
+import { covers, digestReference, isDeleted, type LoadIndex } from "./load-index.ts";
 
 /** How long a new load may wait for its first deployment. */
 const undeployedKeptMs = 60 * 60_000;
@@ -37,7 +38,17 @@ export function neededLoads(index: LoadIndex, references: readonly string[]): Re
 }
 
 /**
- * Returns the loads that no version needs. A tag that is still needed also keeps its newest images. A recent
+ * Returns the loads that a namespace keeps of those without recorded namespaces: the ones that it needs, and each
+ * `image load` of their tags, which a restart may take.
+ */
+export function inheritedLoads(index: LoadIndex, references: readonly string[]): ReadonlySet<LoadEntry> {
+  const needed = [...neededLoads(index, references)];
+  const loads = needed.flatMap(({ reference }) => index.heldOf(reference).filter((load) => !isBuild(load)));
+  return new Set([...needed, ...loads]);
+}
+
+/**
+ * Returns the loads that no version needs. A tag that is still needed also keeps its newest images in that namespace. A recent
  * load stays unless a later load of its repository is needed, because an apply may be about to deploy it.
  * `ageMs` returns a lower bound of a load's age.
  */
@@ -59,7 +70,7 @@ export function prunableLoads(
   const kept = new Set(
     [...needed, ...undeployed].flatMap((load) => [
       ...index.loadsOf(digestReference(load)),
-      ...index.heldOf(load.reference),
+      ...index.heldOf(load.reference).filter((one) => covers(one, load) || covers(load, one)),
     ]),
   );
   return loads.filter((load) => !kept.has(load));

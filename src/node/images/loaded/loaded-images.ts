@@ -14,10 +14,13 @@ import {
   wasmArchitecture,
   type ImageDistribution,
   type LoadedImage,
+  type TagLoad,
 } from "../../../model/images/loaded-image.ts";
 import { isBuild } from "../../../model/images/load-choice.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { isTag, loadedPins, pinFor, pinnedReference } from "../../../model/images/pin.ts";
+import { allNamespaces, isVisibleTo } from "../../../model/images/pull-access.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { pause } from "../../../ports/clock.ts";
@@ -26,14 +29,14 @@ import { methods } from "../../../wire/rpc/methods.ts";
 import type { AgentOptions } from "../../options.ts";
 import { ImageHolders, type CopyOptions, type ImageHoldersPorts } from "./image-holders.ts";
 import { LoadForwarding } from "./load-forwarding.ts";
-import { digestReference, isDeleted, runsOn } from "./load-index.ts";
+import { covers, digestReference, isDeleted, runsOn } from "./load-index.ts";
 import { LoadRecord, type LoadRecordPorts } from "./load-record.ts";
 import { LoadResolver } from "./load-resolver.ts";
-import { desiredImages, historyImages, neededLoads, prunableLoads } from "./load-use.ts";
+import { desiredImages, historyImages, inheritedLoads, neededLoads, prunableLoads } from "./load-use.ts";
 import { locateAll } from "../../fleet/listings.ts";
 
 export type LoadedImagesPorts = Omit<LoadRecordPorts, "recordChanged"> &
-  Omit<ImageHoldersPorts, "record" | "resolver"> & {
+  Omit<ImageHoldersPorts, "record" | "resolver" | "assignNamespaces"> & {
     readonly deployments: () => Promise<readonly ListedDeployment[]>;
     /** Returns the images that only the undo of a release needs. */
     readonly releaseImages: (namespace: string) => Promise<readonly string[]>;
@@ -62,11 +65,19 @@ export class LoadedImages {
     };
     const record = (this.record = new LoadRecord({ ...ports, recordChanged }));
     const resolver = (this.resolver = new LoadResolver({ ...ports, record }, options.architecture));
-    this.holders = new ImageHolders({ ...ports, record, resolver }, options.policy);
+    const assignNamespaces = (): Promise<void> =>
+      this.#assignNamespaces().catch((error: unknown) =>
+        ports.logger.debug("cannot assign the loaded images to namespaces yet", { error: String(error) }),
+      );
+    this.holders = new ImageHolders({ ...ports, record, resolver, assignNamespaces }, options.policy);
+    ports.images.grantLoads((reference) => {
+      const loads = record.index.loadsOf(reference);
+      return loads.length === 0 ? undefined : loads.flatMap(({ namespaces = [allNamespaces] }) => namespaces);
+    });
     this.forwarding = new LoadForwarding({
       ...ports,
       refusal: (reference) => this.holders.refusal({ reference }),
-      publish: (image, build, signal) => this.publish(image, { build }, signal),
+      publish: (...args) => this.publish(...args),
     });
     ports.discovery.serve(methods.deleteLoadedImage, ({ bytes }) => bytes > 0);
     ports.peers.handle(methods.deleteLoadedImage, async (_from, { reference, otherTags = [] }) => ({
@@ -77,6 +88,11 @@ export class LoadedImages {
   /** Whether this node gossips `hasLoadedImages`. */
   get isAdvertised(): boolean {
     return this.record.index.entries.length > 0;
+  }
+
+  /** A node with protocol 6 would drop a load's namespaces. */
+  get recordsNamespaces(): boolean {
+    return this.#ports.discovery.behind(7).length === 0;
   }
 
   /** Calls `listener` after the fleet's record of loaded images has changed. */
@@ -98,7 +114,7 @@ export class LoadedImages {
   ): Promise<ImageDistribution> {
     const { clock, membership } = this.#ports;
     const { reference, digest, sizeBytes } = image;
-    const { local = false, build = false } = options;
+    const { local = false, build = false, namespace } = options;
     if (local) return this.#keepLocal(reference, []);
     if (!digestReference(image).endsWith(digest))
       return this.#keepLocal(reference, [
@@ -107,9 +123,9 @@ export class LoadedImages {
     while (!membership.isSettled && !signal.aborted) await pause(clock, settlePollMs);
     signal.throwIfAborted();
     const architecture = image.config.isWasm === true ? wasmArchitecture : this.#options.architecture;
-    const entry = await this.record.add({ reference, digest, architecture, sizeBytes }, build, () =>
-      this.#pinnedImages(),
-    );
+    const owners = namespace !== undefined && this.recordsNamespaces ? { namespaces: [namespace] } : {};
+    const load = { reference, digest, architecture, sizeBytes, ...owners };
+    const entry = await this.record.add(load, build, () => this.#pinnedImages());
     await this.record.setOverridden(reference, false);
     const { nodes, failures } = await this.holders.replicate(entry, options);
     return {
@@ -119,26 +135,33 @@ export class LoadedImages {
     };
   }
 
-  async list(): Promise<readonly LoadedImage[]> {
+  async list(namespaces?: readonly string[]): Promise<readonly LoadedImage[]> {
     await this.record.catchUp();
     const { index } = this.record;
-    const ids = index.current().flatMap(({ holders }) => holders);
+    const current = index.current().filter((entry) => isVisibleTo(entry, namespaces));
+    const shown = (load: LoadEntry): Pick<TagLoad, "namespaces"> =>
+      omitUndefined({
+        namespaces: load.namespaces?.filter((one) => isVisibleTo({ namespaces: [one] }, namespaces)),
+      });
+    const ids = current.flatMap(({ holders }) => holders);
     const { rows } = await locateAll(this.#ports.discovery, ids);
     const alive = rows.filter(({ status }) => status === "alive");
-    return index.current().map((entry) => {
+    const images = current.map(async (entry) => {
       const { reference, digest, architecture, sizeBytes, holders } = entry;
-      const loads = this.resolver.knownLoadsOf(reference);
+      const loads = await this.resolver.loadsOf(reference, namespaces);
       return {
         reference,
         digest,
         architecture,
         sizeBytes,
+        ...shown(entry),
         loadedAtMs: isBuild(entry) ? entry.version : entry.loadedAtMs,
         ...(loads[0] === undefined || isBuild(loads[0]) ? {} : { pinDigest: loads[0].digest }),
-        loads: loads.map((load) => ({ digest: load.digest, loadedAtMs: load.loadedAtMs })),
+        loads: loads.map((load) => ({ digest: load.digest, loadedAtMs: load.loadedAtMs, ...shown(load) })),
         nodes: alive.flatMap(({ id, name }) => (holders.includes(id) ? [name] : [])).toSorted(),
       };
     });
+    return Promise.all(images);
   }
 
   /** Makes the tag refer to its registry again. Versions that have pinned the loaded image keep it. */
@@ -182,9 +205,7 @@ export class LoadedImages {
     const { index } = this.record;
     const unneeded = prunableLoads(index, needed, (load) => this.record.knownForMs(load));
     // The removal of such a load would hide an older current one. Without holders, it is an ordinary unused image.
-    const hiding = unneeded.filter((load) =>
-      index.currentOf(load.reference).some((one) => one.version <= load.version && !unneeded.includes(one)),
-    );
+    const hiding = unneeded.filter((load) => index.hiddenBy(load).some((one) => !unneeded.includes(one)));
     for (const load of hiding) await this.record.setHolders(load, []);
     const loads = unneeded.filter((load) => !hiding.includes(load));
     const names = loads.map((load) => (index.isCurrent(load) ? load.reference : digestReference(load)));
@@ -222,9 +243,11 @@ export class LoadedImages {
     const used = new Set([...use.digests, ...named.map((load) => this.resolver.ownVariant(load)?.digest)]);
     return images.map((image) => {
       const { reference, digest } = image;
-      const current = index.currentOf(reference).find((entry) => runsOn(entry, this.#options.architecture));
+      const current = index.currentOf(reference).filter((entry) => runsOn(entry, this.#options.architecture));
       const isOutdated =
-        current !== undefined && current.digest !== digest && !this.record.isOverridden(reference);
+        current.length > 0 &&
+        current.every((one) => one.digest !== digest) &&
+        !this.record.isOverridden(reference);
       const isInUse = image.isInUse && (!held.has(digest) || used.has(digest));
       return { ...image, isInUse, isReplaced: image.isReplaced || isOutdated };
     });
@@ -242,8 +265,8 @@ export class LoadedImages {
   }
 
   /** Returns a warning for each architecture of the fleet that has no image of this name. */
-  #missingVariants({ reference }: LoadEntry): readonly string[] {
-    const current = this.record.index.currentOf(reference);
+  #missingVariants(load: LoadEntry): readonly string[] {
+    const current = this.record.index.currentOf(load.reference, (one) => covers(one, load));
     const unfit = this.#ports
       .fleet()
       .alive.filter((node) => !current.some((one) => runsOn(one, node.architecture)));
@@ -278,19 +301,38 @@ export class LoadedImages {
 
   /** Returns the images that any version of a deployment or any release needs. */
   async #pinnedImages(): Promise<readonly string[]> {
+    return (await this.#pinnedByNamespace()).flatMap(([, images]) => images);
+  }
+
+  async #pinnedByNamespace(): Promise<readonly (readonly [string, readonly string[]])[]> {
     const views = await this.#views("Muster cannot determine which loaded images it needs");
-    const images: string[] = [];
+    const images: [string, string[]][] = [];
     // Only the list of a single namespace fails if it is incomplete.
-    for (const namespace of new Set(views.map((view) => view.namespace)))
-      images.push(...(await this.#ports.releaseImages(namespace)));
-    return [...views.flatMap(historyImages), ...images];
+    for (const [namespace, own] of Map.groupBy(views, (view) => view.namespace))
+      images.push([
+        namespace,
+        [...own.flatMap(historyImages), ...(await this.#ports.releaseImages(namespace))],
+      ]);
+    return images;
+  }
+
+  /** Once all nodes have protocol 7, a holder limits the loads of protocol 6 to the namespaces that use them. */
+  async #assignNamespaces(): Promise<void> {
+    const isOpen = ({ namespaces }: LoadEntry): boolean => namespaces === undefined;
+    if (!this.#copies().some(isOpen) || !this.recordsNamespaces) return;
+    const pinned = await this.#pinnedByNamespace();
+    const { index } = this.record;
+    const users = pinned.map(([namespace, images]) => ({ namespace, loads: inheritedLoads(index, images) }));
+    await this.record.setNamespaces(index.entries.filter(isOpen), (load) =>
+      users.flatMap(({ namespace, loads }) => (loads.has(load) ? namespace : [])).toSorted(),
+    );
   }
 
   /** Returns the loads of `NAME@DIGEST` if they are replaced, and at most a rollback needs them. */
   async #unusedReplaced(reference: string): Promise<readonly LoadEntry[]> {
     const { index } = this.record;
     const loads = isTag(reference) ? [] : index.loadsOf(reference).filter((load) => !isDeleted(load));
-    if (loads.length === 0 || loads.some((one) => index.sinceCurrent(one.reference).includes(one))) return [];
+    if (loads.length === 0 || loads.some((one) => index.hiddenBy(one).length > 0)) return [];
     const views = await this.#views(`Muster cannot determine whether it needs ${reference}`);
     const needed = neededLoads(index, views.flatMap(desiredImages));
     return loads.some((one) => needed.has(one)) ? [] : loads;

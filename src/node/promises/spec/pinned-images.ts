@@ -32,11 +32,12 @@ export interface PinnedImage {
 export interface ImageSources {
   readonly images: Images;
   readonly loads: LoadResolver;
+  readonly namespace: string;
   /** Whether new images are standby copies. */
   readonly isStandby?: boolean;
 }
 
-export interface ImageSourcePorts extends ImageSources {
+export interface ImageSourcePorts extends Omit<ImageSources, "namespace"> {
   readonly peerImages: Pick<PeerImages, "ensure">;
   readonly seal: FileSeal;
 }
@@ -52,7 +53,7 @@ export function pullAccessOf({ namespace, template }: Puller, seal: FileSeal): P
 }
 
 /**
- * Returns the sources as one deployment sees them: with its logins, and without other namespaces' private images.
+ * Returns the sources as one deployment sees them: with its logins, and without other namespaces' images.
  * `holders` are asked before the registry.
  */
 export function sourcesFor(
@@ -66,6 +67,7 @@ export function sourcesFor(
   return {
     loads,
     isStandby,
+    namespace: puller.namespace,
     images: {
       find: (reference) =>
         images.find(reference).then((one) => (one && mayUseImage(one, puller.namespace) ? one : undefined)),
@@ -89,8 +91,8 @@ export async function hasPinned(
   pin: Pin | undefined,
 ): Promise<boolean> {
   if (asksRegistry(wanted, pin)) return false;
-  const { images, loads } = sources;
-  const load = await loads.resolve(wanted.image, pin);
+  const { images, loads, namespace } = sources;
+  const load = await loads.resolve(wanted.image, [namespace], pin);
   if (load === undefined) return (await findPinned(sources, wanted, pin)) !== undefined;
   const own = loads.ownVariant(load);
   return own !== undefined && (await images.find(digestReference(own))) !== undefined;
@@ -113,8 +115,24 @@ export async function ensurePinned(
   return (
     (await ensureLoaded(sources, wanted, pin, signal)) ??
     (await findPinned(sources, wanted, pin)) ??
-    (await pullPinned(sources, wanted, pin, signal).catch(throwWithPruneHint))
+    (await pullPinned(sources, wanted, pin, signal).catch((error: unknown) =>
+      throwWithHint(sources, wanted, error),
+    ))
   );
+}
+
+/** Rethrows the error of a pull. If only other namespaces have loaded the image, says how to load it for this one. */
+async function throwWithHint(
+  { loads, namespace }: ImageSources,
+  { image }: Wanted,
+  error: unknown,
+): Promise<never> {
+  const all = await loads.loadsOf(image, undefined);
+  const isForeign = all.length > 0 && !all.some((load) => mayUseImage(load, namespace));
+  if (!(isForeign && error instanceof ImageError)) throwWithPruneHint(error);
+  const command = `muster image save ${image} | ${commandName("load-image")} -n ${namespace} -`;
+  const message = `${image} is not loaded for the namespace ${namespace}; an operator can load it with ${command}`;
+  throw new ImageError(`${error.message}; ${message}`, error.info, { cause: error });
 }
 
 function asksRegistry({ image, pull }: Wanted, pin: Pin | undefined): boolean {
@@ -128,8 +146,8 @@ async function ensureLoaded(
   pin: Pin | undefined,
   signal: AbortSignal,
 ): Promise<PinnedImage | undefined> {
-  const { loads } = sources;
-  const load = await loads.resolve(wanted.image, pin);
+  const { loads, namespace } = sources;
+  const load = await loads.resolve(wanted.image, [namespace], pin);
   if (load === undefined) return undefined;
   // A machine of another architecture may have loaded its own image of that name.
   const named = loads.ownVariant(load) === undefined ? await findNamed(sources, wanted) : undefined;
@@ -215,13 +233,14 @@ export async function withPins(images: Images, record: PromiseTableRecord): Prom
 
 /** Returns the local image that has the wanted name, unless it comes from a build or a removed load. */
 export async function findNamed(
-  { images, loads }: ImageSources,
+  { images, loads, namespace }: ImageSources,
   wanted: Wanted,
 ): Promise<PinnedImage | undefined> {
   const image = await images.find(wanted.image);
-  if (image === undefined) return undefined;
+  if (image === undefined || !mayUseImage(image, namespace)) return undefined;
   const local = { image: wanted.image, digest: image.digest };
-  const isHidden = isTag(wanted.image) && (loads.isRemoved(local) || loads.needsPin(local));
+  const isHidden =
+    isTag(wanted.image) && (loads.isRemoved(local) || (await loads.needsPin(local, [namespace])));
   if (isHidden && (await images.pinOf(wanted.image, image.digest))?.origin === "node") return undefined;
   return withPin(images, wanted, image);
 }

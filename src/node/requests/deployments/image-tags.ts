@@ -21,7 +21,7 @@ import {
 } from "../../../model/images/pin.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
-import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
@@ -69,7 +69,9 @@ export async function resolveTags(
       (error: unknown) => ({ message: errorMessage(error) }),
     );
     const resolved = { image, ...(await Promise.race([pending, late.promise])) };
-    return (await ports.loads.loadsOf(image)).length === 0 ? resolved : { ...resolved, isLoaded: true };
+    return (await ports.loads.loadsOf(image, undefined)).length === 0
+      ? resolved
+      : { ...resolved, isLoaded: true };
   };
   try {
     return ok(await Promise.all([...new Set(tags)].map(resolveTag)));
@@ -92,7 +94,7 @@ export async function withLoadedPins(
   const all = [...pins];
   for (const { image, pull } of taggedOf(template)) {
     if (pinFor(all, image) !== undefined) continue;
-    const loads = await ports.loads.loadsOf(image);
+    const loads = await ports.loads.loadsOf(image, [namespace]);
     const own = pinFor(history.pins, image);
     if (pull === "always" && !isBuild(loads.find(({ digest }) => digest === own?.digest))) continue;
     const digest =
@@ -106,7 +108,7 @@ export async function withLoadedPins(
 
 /**
  * Chooses for a deployment that has no pin of the tag yet. The deployment follows the tag's most recently
- * changed user in its namespace. The first user in a namespace gets the newest load.
+ * changed user in its namespace. The first user in a namespace gets its newest load.
  */
 function firstChoice(
   tag: string,
@@ -148,9 +150,7 @@ export async function nextPins(
   const spec = declared ?? held.spec;
   const history = declared === undefined ? current : withHeldPins(current);
   const { pins: fleetPins = [] } = await withLoadedPins(ports, spec, { pins }, history);
-  const localPins = isSame
-    ? []
-    : await localImagePins(ports, spec.template, current.rollout?.declaredMs ?? 0);
+  const localPins = isSame ? [] : await localImagePins(ports, spec, current.rollout?.declaredMs ?? 0);
   return pinsField(distinctPins([...fleetPins, ...localPins]));
 }
 
@@ -169,12 +169,12 @@ function pinHistoryOf(held: CurrentDeployment): PinHistory {
  */
 async function localImagePins(
   ports: TagsPorts,
-  template: ReplicaTemplate,
+  { namespace, template }: DeploymentSpec,
   sinceMs: number,
 ): Promise<readonly Pin[]> {
   const pins: Pin[] = [];
   for (const container of taggedOf(template).filter(({ pull }) => pull !== "always")) {
-    const named = await findNamed(ports, container).catch((error: unknown) => {
+    const named = await findNamed({ ...ports, namespace }, container).catch((error: unknown) => {
       if (error instanceof ImageError) return undefined;
       throw error;
     });

@@ -3,6 +3,7 @@
  * verified against its digests.
  */
 import type { PullProgress } from "../../../../model/images/image.ts";
+import { allNamespaces } from "../../../../model/images/pull-access.ts";
 import { ImageError, type ArchiveOptions } from "../../../../ports/image-store.ts";
 import type { RegistryProcess } from "../../registry/registry-process.ts";
 import { asFiles } from "../blob-file.ts";
@@ -47,7 +48,7 @@ export class OciImageExchange {
   }
 
   async load(path: string, options: ArchiveOptions): Promise<readonly ImageRecord[]> {
-    const { name, signal, onProgress: report = () => {}, onForeign } = options;
+    const { name, signal, onProgress: report = () => {}, onForeign, namespaces = [allNamespaces] } = options;
     const { index, puller, served, holds } = this.#ports;
     const files = await this.#ports.disk.retryWithoutLogs(() =>
       openArchive(path, this.#options.staging, this.#options.archiveBytesMax, signal),
@@ -61,10 +62,10 @@ export class OciImageExchange {
       const source = new ImageArchive(path, withOmitted(files, omitted, served));
       const records: ImageRecord[] = [];
       for (const { reference, image } of namedImages(await source.images(), path, name)) {
-        const commit = (record: ImageRecord) => index.put(record);
+        const commit = (record: ImageRecord) => index.put({ ...record, namespaces: [...namespaces] });
         const request = { reference, source: asFiles(source), digest: image.digest, report, commit };
         try {
-          records.push(await puller.pull({ ...request, origin: "node" }, signal));
+          records.push(await puller.pull({ ...request, origin: "node", isTrusted: true }, signal));
         } catch (error) {
           if (onForeign === undefined || !(error instanceof ImageError) || error.info.code !== "no-platform")
             throw error;

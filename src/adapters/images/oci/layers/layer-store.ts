@@ -44,11 +44,19 @@ export interface LayerIdentity {
 
 type UnpackFailure = Exclude<UnpackReport, { readonly outcome: "done" | "lower-layers-needed" }>;
 
+interface LayerBlob {
+  readonly path: string;
+  /** Returns whether the pull may use this unpacked layer without proof that its blob has the same content. */
+  readonly mayUse: (name: string) => boolean;
+}
+
 const stderrBytesMax = 4096;
 
 export class LayerStore {
   readonly #options: LayerStoreOptions;
   readonly #present = new Set<string>();
+  /** The path of the blob that this run last verified against each layer. */
+  readonly #verified = new Map<string, string>();
   readonly #trash: string[] = [];
   readonly #lock = new KeyedMutex();
   readonly #permits: Semaphore;
@@ -78,6 +86,7 @@ export class LayerStore {
     const away = join(this.#options.staging, Bun.randomUUIDv7());
     renameSync(this.path(name), away);
     this.#present.delete(name);
+    this.#verified.delete(name);
     this.#trash.push(away);
   }
 
@@ -110,27 +119,28 @@ export class LayerStore {
    */
   async unpack(
     place: LayerIdentity,
-    blobPath: string,
+    blob: LayerBlob,
     lowerNames: () => Promise<readonly string[]>,
     signal: AbortSignal,
   ): Promise<string> {
-    const alone = await this.#unpackOnce(place, blobPath, undefined, signal);
+    const alone = await this.#unpackOnce(place, blob, undefined, signal);
     if (alone !== undefined) return alone;
     const lower = visibleLayers(await lowerNames()).map((name) => this.path(name));
-    const stacked = await this.#unpackOnce(place, blobPath, lower, signal);
+    const stacked = await this.#unpackOnce(place, blob, lower, signal);
     return defined(stacked, "a layer when those below it are known");
   }
 
   #unpackOnce(
     place: LayerIdentity,
-    blobPath: string,
+    { path: blobPath, mayUse }: LayerBlob,
     lowerLayers: readonly string[] | undefined,
     signal: AbortSignal,
   ): Promise<string | undefined> {
     return this.#lock.run(place.diffId, async () => {
       signal.throwIfAborted();
       const known = this.#nameOf(place);
-      if (known !== undefined) return known;
+      // An image's author chooses its diff IDs, and only unpacking checks that the blob matches.
+      if (known !== undefined && (this.#verified.get(known) === blobPath || mayUse(known))) return known;
       const temporary = join(this.#options.staging, Bun.randomUUIDv7());
       await mkdir(temporary, { mode: 0o755 });
       try {
@@ -150,9 +160,11 @@ export class LayerStore {
         );
         if (report.outcome === "lower-layers-needed") return undefined;
         if (report.outcome !== "done") throw this.#failure(report, place.diffId);
-        await this.#syncs.join();
         const content = report.dependsOnLower ? stackName(place) : ownName(place);
         const name = report.hidesLower ? `${bottomPrefix}${content}` : content;
+        this.#verified.set(name, blobPath);
+        if (this.has(name)) return name;
+        await this.#syncs.join();
         await renameDurably(temporary, this.path(name));
         this.#present.add(name);
         return name;
