@@ -62,7 +62,7 @@ function rulesOf(route: unknown, gateways: readonly unknown[]): readonly object[
     const paths = orElse([...listAt(rule, "http", "paths"), ...matches], [{}]).map((one) => {
       const { value, path = value, type, pathType = type } = mapAt(one);
       return {
-        // Of a regular expression, only the fixed text at its start remains.
+        // A regular expression is cut to the fixed text at its start.
         path: `/${path ?? ""}`.replace(/^\/+/, "/").replace(/(?:[^/][?*]|[^\w/.~-]).*/s, ""),
         pathType: /(Exact|Prefix)$/.exec(String(pathType))?.[1] ?? "ImplementationSpecific",
         backend: { service: { name: "refused", port: { number: 80 } } },
