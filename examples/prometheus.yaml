@@ -29,7 +29,7 @@ files:
           dns_sd_configs:
             - { names: [replicas.collector], type: A, port: 9100, refresh_interval: 5s }
         - job_name: muster
-          authorization: &token { credentials_file: token }
+          authorization: &token { type: Bearer, credentials_file: token }
           # The agent on Prometheus's own machine lists the targets of the whole fleet.
           http_sd_configs: &fleet
             - { url: "http://own-machine:9440/targets", refresh_interval: 5s, authorization: *token }
