@@ -46,7 +46,9 @@ test.each([
       const states = followRoute(world.node(own), ending.signal);
       cut(world, [world.node(3)]);
       await world.run(15_000);
-      await fleet.write("declare", world.node(own), guarded);
+      // The minority stores the change, but reports that the other machines have not confirmed it.
+      const { deployments } = defined(world.node(own).agent, "an agent");
+      await world.settle(deployments.declare(guarded, { requestId: "guard", createOnly: false }), 30_000);
       if (scales) await fleet.write(2, world.node(other));
       await world.run(3_000);
       world.net.healAll();

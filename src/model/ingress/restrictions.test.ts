@@ -1,5 +1,7 @@
 import { expect, test } from "bun:test";
-import { hostItemsOf } from "./claims.ts";
+import type { DeploymentSpec } from "../deployment/spec.ts";
+import { singleContainer } from "../deployment/template.ts";
+import { hostItemsOf, withHosts } from "./claims.ts";
 import { addsRestriction, openedPlaces, withRestrictionsOf } from "./restrictions.ts";
 import { unverifiedFields } from "./verifiers.ts";
 
@@ -8,12 +10,9 @@ const [ann, bob] = [`ann:${hash}`, `bob:${hash}`];
 const auth = { service: "sso", port: 4180 };
 const wiki = (fields = {}) => ({ host: "wiki.example.org", port: 80, ...fields });
 const docs = (fields = {}) => wiki({ host: "docs.example.org", ...fields });
-const specOf = (hosts: unknown[]): any => ({
-  namespace: "shop",
-  name: "wiki",
-  template: { containers: [{ name: "wiki", ports: [{ container: 80, protocol: "tcp" }] }] },
-  programs: { "muster/entrance": hosts },
-});
+const template = singleContainer({ image: "wiki", ports: [{ container: 80, protocol: "tcp" }] });
+const specOf = (hosts: unknown[]): DeploymentSpec =>
+  withHosts({ namespace: "shop", name: "wiki", replicas: 1, template }, JSON.parse(JSON.stringify(hosts)));
 
 const host = "wiki.example.org";
 const tls = { protocol: "tls", listen: 993 };
