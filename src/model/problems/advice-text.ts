@@ -86,6 +86,11 @@ export function commandOf(advice: Advice): string {
   return advice.kind === "load-image" ? `docker save ${advice.image} | ${command} -` : command;
 }
 
+/** Returns the command that loads one of the fleet's images for another namespace. */
+export function reloadImageCommand(image: string, namespace: string): string {
+  return `muster image save ${image} | ${commandName("load-image")} -n ${namespace} -`;
+}
+
 /** Returns the command that removes a volume on its machine, or on `nodeName`. Without `name` the volume is a shared one. */
 export function removeVolumeCommand(
   { namespace, name }: { readonly namespace: string; readonly name?: string },

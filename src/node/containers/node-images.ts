@@ -168,7 +168,7 @@ export class NodeImages implements ImagesApi {
       throw new ProblemError({
         code: "invalid-request",
         message: "a build belongs to its project's namespace, and the request names none",
-        next: "upgrade the muster command that sent the build",
+        next: "upgrade the CLI that sent the build",
       });
     yield* withProgress(this.#clock, async (signal, report) => {
       const results: ImageResult[] = [];

@@ -5,7 +5,7 @@
  */
 import { causeText } from "../../../model/causes/cause.ts";
 import type { PromiseTableRecord } from "../../../core/supervisor/promises/records.ts";
-import { commandName } from "../../../model/problems/advice-text.ts";
+import { commandName, reloadImageCommand } from "../../../model/problems/advice-text.ts";
 import type { Image } from "../../../model/images/image.ts";
 import { isTag, pinnedReference, shortDigest, type Pin } from "../../../model/images/pin.ts";
 import type { ContainerTemplate, DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -130,7 +130,7 @@ async function throwWithHint(
   const all = await loads.loadsOf(image, undefined);
   const isForeign = all.length > 0 && !all.some((load) => mayUseImage(load, namespace));
   if (!(isForeign && error instanceof ImageError)) throwWithPruneHint(error);
-  const command = `muster image save ${image} | ${commandName("load-image")} -n ${namespace} -`;
+  const command = reloadImageCommand(image, namespace);
   const message = `${image} is not loaded for the namespace ${namespace}; an operator can load it with ${command}`;
   throw new ImageError(`${error.message}; ${message}`, error.info, { cause: error });
 }
