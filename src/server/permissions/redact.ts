@@ -30,9 +30,11 @@ const hashPattern = /(?<!\+\d*)[\da-f]{12,64}(?![\da-f])/g;
 /** The digests of a Kubernetes pod's annotations and variables, in the JSON of a spec or of its labels. */
 const podDigestPattern = /(?<="kubernetes\.metadata":"|"env-)[\da-f]{12}(?=")/g;
 
+type Hash = (text: string) => string;
+
 interface Reader {
   readonly caller: Caller;
-  readonly keyedHash: (text: string) => string;
+  readonly keyedHash: Hash;
   readonly namespace: string | undefined;
   /** Whether the caller is an editor of the namespace that the data belongs to. */
   readonly seesPasswords: boolean;
@@ -42,7 +44,7 @@ interface Reader {
  * Returns `value` without the parts that the caller may not read. `namespace` is the namespace in the
  * request's URL path. Without `keyedHash`, hashes become empty.
  */
-export function redacted<T>(caller: Caller, value: T, namespace?: string, keyedHash = (_: string) => ""): T {
+export function redacted<T>(caller: Caller, value: T, namespace?: string, keyedHash: Hash = () => ""): T {
   if (hasRole(caller, "operator")) return value;
   // The shape stays the same: only strings are replaced, and optional fields removed.
   return redactedValue(readerOf({ caller, keyedHash }, namespace), value) as T;
