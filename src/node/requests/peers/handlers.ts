@@ -46,8 +46,7 @@ import { localCopies } from "../../cohorts/copy-survey.ts";
 import { storedHistoryOf } from "../../../core/cohort/log/history-chain.ts";
 import { confirmationMaxMs } from "../../cohorts/leader/confirmations.ts";
 import { mayBeApplied, type Deadline } from "../../peers/deadlines.ts";
-import { needsConfirmation } from "../deployments/ingress-confirmation.ts";
-import { restrictionProblem } from "../../../model/fleet/protocol.ts";
+import { withConfirmationFlag } from "../deployments/ingress-confirmation.ts";
 import { promiseViewsSchema } from "../../../wire/views/deployments.ts";
 
 export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
@@ -203,12 +202,9 @@ function installCohortHandlers(ports: HandlerPorts): void {
     if (member === undefined || member.standing.kind === "yielding")
       return { kind: "unknown-group" } as const;
     if (!member.isLeader) return relayed(ports, member, request, deadline);
-    const isUnconfirmed =
-      change.kind === "declare" && member.state !== undefined && needsConfirmation(member.state, change.spec);
-    const behind = isUnconfirmed ? ports.discovery.behind(7) : [];
-    if (behind.length > 0) return { kind: "problem", problem: restrictionProblem(behind) } as const;
-    const flagged = isUnconfirmed ? ({ ...change, isUnconfirmed } as const) : change;
-    const outcome = await turn.unlessStoreFails(() => member.change(requestId, flagged, by, deadline));
+    const flagged = withConfirmationFlag(ports.discovery, member.state, change);
+    if (!flagged.ok) return { kind: "problem", problem: flagged.error } as const;
+    const outcome = await turn.unlessStoreFails(() => member.change(requestId, flagged.value, by, deadline));
     // A deleted cohort records no conflict. The other lineage keeps its spec, and decides when it sees the tombstone.
     if (change.kind === "met" && change.declared?.isDeleted === false && member.state?.status !== "active")
       return {

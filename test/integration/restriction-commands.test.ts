@@ -1,15 +1,15 @@
 /** Each way of adding a restriction stores it and fails while an ingress is silent, also when it is repeated. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { join } from "node:path";
-import { SimulatedProxy } from "../sim/network/simulated-proxy.ts";
-import { round } from "../src/addons/gitops/round.ts";
-import { MusterClient } from "../src/client/muster-client.ts";
-import { keyOf } from "../src/kubernetes/object.ts";
-import { openObjectStore } from "../src/kubernetes/objects/object-store.ts";
-import { withLastApplied } from "../src/kubernetes/patch/last-applied.ts";
-import { validateObject } from "../src/kubernetes/schema/validate.ts";
-import { defined } from "../src/model/assert.ts";
-import { createMemoryNode, type MemoryNode } from "./memory-node.ts";
+import { SimulatedProxy } from "../../sim/network/simulated-proxy.ts";
+import { round } from "../../src/addons/gitops/round.ts";
+import { MusterClient } from "../../src/client/muster-client.ts";
+import { keyOf } from "../../src/kubernetes/object.ts";
+import { openObjectStore } from "../../src/kubernetes/objects/object-store.ts";
+import { withLastApplied } from "../../src/kubernetes/patch/last-applied.ts";
+import { validateObject } from "../../src/kubernetes/schema/validate.ts";
+import { defined } from "../../src/model/assert.ts";
+import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
