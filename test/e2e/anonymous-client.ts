@@ -3,7 +3,9 @@
  * Each line of stdin prints the counts by machine, and the line `reset` also restarts them. A request counts for the
  * period in which it began. This is a separate process because it runs in a lab's network.
  */
-const [host = "", ...addresses] = process.argv.slice(2);
+import { argv } from "node:process";
+
+const [host = "", ...addresses] = argv.slice(2);
 const newCounts = () => addresses.map(() => ({ admitted: 0, refused: 0 }));
 let counts = newCounts();
 
