@@ -145,7 +145,7 @@ test("logs --since finds a deleted deployment's lines on a far machine", async (
 });
 
 test("the shards of /targets cover every machine once", async () => {
-  const token = await outputOf("access add prometheus --role viewer -A --token --expires 30d");
+  const { out: token } = await node.muster("access add prometheus --role viewer -A --token --expires 30d");
   const headers = { authorization: `Bearer ${token.trim()}` };
   const list = spyOn(node.agent.discovery, "list");
   const statusOf = async (query: string) =>
