@@ -126,10 +126,26 @@ describe.concurrent.if(canRun("refused routes through kubectl and Helm", missing
       await serves("/ open, /admin protected");
     });
 
-    test("stays in force after a change with a mistake", async () => {
-      const { kubectl, serves } = namespaced();
-      await kubectl("apply", ...app, admin({}, office));
-      await kubectl("apply", edited(admin({}, office), "Prefix", "prefix"), ingress({}));
+    test.each([
+      ["Ingress", admin({}, office), "protected"],
+      ["HTTPRoute", adminRoute("filters: [{type: ExternalAuth}]"), "closed"],
+    ])("stays in force without a second Ingress if its %s gets a mistake", async (_kind, stored, state) => {
+      const { namespace, kubectl, serves } = namespaced();
+      await kubectl("apply", ...app, stored);
+      expect((await kubectl("apply", edited(stored, ":80", ':"80"'), ingress({}))).code).toBe(1);
+      await serves(`/ open, /admin ${state}`);
+      // kubectl would send nothing for the corrected file, so no write could delete a second Ingress.
+      expect(await api.kubectl(`get ingress -n ${namespace} -o name`)).not.toContain("refused");
+    });
+
+    test("closes a new path with a mistake, and ps names the way out after muster apply", async () => {
+      const { namespace, text, kubectl, serves } = namespaced();
+      await kubectl("apply", ...app, ingress({}), admin({}, office));
+      await kubectl("apply", edited(admin({ path: "/staff" }, office), "Prefix", "prefix"));
+      await serves("/ open, /admin protected, /staff closed");
+      await node.muster(`apply -n ${namespace} -f -`, text([admin({}, office)]));
+      expect((await node.muster(`ps -n ${namespace} --json`)).out).toContain("refused-*");
+      await api.kubectl(`delete ingress -n ${namespace} refused-ingress-admin`);
       await serves("/ open, /admin protected");
     });
 
@@ -177,6 +193,8 @@ describe.concurrent.if(canRun("refused routes through kubectl and Helm", missing
       expect(await apply()).toMatchObject({ code: 0 });
       expect((await apply(envoy("Gateway", "edge"))).errors).toContain("get 503");
       await serves("/admin closed");
+      const alone = await node.muster(`plan -n ${namespace} -f -`, text([adminRoute()]));
+      expect(alone.errors).toContain("securitypolicy/sso");
       await apply();
       await serves("/admin open");
     });

@@ -9,6 +9,7 @@ import { ignoreRefusal, hasCode, ProblemError, hasUnknownOutcome } from "../../m
 import { keyOf, type Diagnostic, type ObjectKey } from "../object.ts";
 import { isWorkload } from "../resources.ts";
 import { planChanges, type DocumentChange, type PlannedChanges } from "./changes.ts";
+import type { DeploymentChange } from "./deployment-change.ts";
 import { NamespaceQueue } from "./namespace-queue.ts";
 import { isConcurrentWrite, writeDeployment } from "./reconcile.ts";
 import { documentKeyOf, objectInDeployment, objectInDocument, revisionOf } from "./records.ts";
@@ -82,7 +83,7 @@ class FleetObjectStore implements ObjectStore {
   ): Promise<ObjectWrite> {
     if (key.kind === "Lease") return this.#leases.write(key, update, { dryRun });
     if (isWorkload(key) && !dryRun) await this.#awaitDeletion(key);
-    let restricting: PlannedChanges["deployments"] = [];
+    let restricting: readonly DeploymentChange[] = [];
     const written = await this.#attempt(key, options, async (read, queue) => {
       const snapshot = dryRun ? read : await this.#updateClaims(key, read, queue);
       const current = snapshot.get(key);
@@ -116,10 +117,7 @@ class FleetObjectStore implements ObjectStore {
         }
         restricting = planned.deployments.filter((one) => one !== workload && isRestricting(one));
         snapshot.isOutdated ||= restricting.length > 0;
-        const others = {
-          ...planned,
-          deployments: planned.deployments.filter((one) => !restricting.includes(one)),
-        };
+        const others = planned.deployments.filter((one) => !restricting.includes(one));
         if (key.kind === "ConfigMap" || key.kind === "Secret")
           await this.#updateStarting(others, snapshot, queue);
         if (context.isOperator) await this.#updateOperatorOnly(others, snapshot);
@@ -163,7 +161,7 @@ class FleetObjectStore implements ObjectStore {
         // A namespace can be deleted without a majority. Its Leases then stay.
         const leases = isNamespace ? await this.#leases.list(key.name).catch(ignoreRefusal) : undefined;
         for (const lease of leases ?? []) await this.#leases.deleteDeclared(lease);
-        if (context.isOperator) await this.#updateOperatorOnly(planned, snapshot);
+        if (context.isOperator) await this.#updateOperatorOnly(planned.deployments, snapshot);
       }
       const finishes =
         options.dryRun !== true &&
@@ -295,8 +293,8 @@ class FleetObjectStore implements ObjectStore {
   }
 
   /** The later reconciliation cannot tell that an operator has changed which workloads these deployments admit. */
-  async #updateOperatorOnly({ deployments }: PlannedChanges, snapshot: NamespaceSnapshot): Promise<void> {
-    for (const change of deployments.filter((one) => isOperatorOnly(one) && !one.isWritten)) {
+  async #updateOperatorOnly(all: readonly DeploymentChange[], snapshot: NamespaceSnapshot): Promise<void> {
+    for (const change of all.filter((one) => isOperatorOnly(one) && !one.isWritten)) {
       // A new template waits for the reconciliation, so that a Helm upgrade causes one update.
       const [before, after] = [change.before ?? change, change].map(({ spec }) => ({
         ...spec,
@@ -311,7 +309,7 @@ class FleetObjectStore implements ObjectStore {
 
   /** Updates a workload that preceded its Secret in one apply at once, because its new pods are about to start. */
   async #updateStarting(
-    { deployments }: PlannedChanges,
+    deployments: readonly DeploymentChange[],
     snapshot: NamespaceSnapshot,
     queue: NamespaceQueue,
   ): Promise<void> {

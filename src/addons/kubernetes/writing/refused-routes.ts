@@ -5,6 +5,7 @@
 import { listAt, mapAt, valueAt } from "../../../kubernetes/schema/json.ts";
 import { validateObject } from "../../../kubernetes/schema/validate.ts";
 import { isProtected } from "../../../kubernetes/translate/network/auth-annotations.ts";
+import { closesPaths } from "../../../kubernetes/translate/network/hosts.ts";
 import { refusedAnnotation } from "../../../kubernetes/translate/network/route.ts";
 import { ignoreRefusal } from "../../../model/problems/problem.ts";
 import { errorResponse, statusOf, withWarnings } from "../responses.ts";
@@ -38,7 +39,8 @@ export async function closingRefusedRoute(
   // The mistake may be in a host or a path, so the paths of the stored version are closed too.
   const rules = [sent, stored].flatMap((route) => rulesOf(route, gateways));
   const object = ingressOf(rules.filter((rule) => ingressOf([rule])));
-  if (object === undefined) throw result.reason;
+  // kubectl sends nothing for a file that equals the stored version again, so a needless Ingress would stay.
+  if (!object || !closesPaths([object, stored, ...gateways].flatMap((one) => one ?? []))) throw result.reason;
   const message = await store
     .write(key, () => ({ object }))
     .then(

@@ -53,11 +53,6 @@ export function reportUnconverted(
   }
 }
 
-export const closedRoute = (route: Route): Route => ({
-  ...route,
-  fields: { ...route.fields, ...unverifiedFields },
-});
-
 /**
  * Returns whether another gateway's policy may protect a route. A policy that names neither a Gateway nor a stored
  * HTTPRoute covers all routes, because any of them may get the protected requests.

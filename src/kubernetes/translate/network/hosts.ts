@@ -1,14 +1,15 @@
 /** Translates the routes of Ingresses and HTTPRoutes into the `hosts` of the workloads behind their Services. */
 import type { Service } from "kubernetes-types/core/v1";
 import { order } from "../../../manifest/canonical.ts";
+import { unverifiedFields } from "../../../model/ingress/verifiers.ts";
 import { memoized } from "../../memoized.ts";
 import { formatKey, type KubernetesObject } from "../../object.ts";
 import { policyKinds } from "../../resources.ts";
 import type { DraftMap } from "../draft.ts";
 import type { Field } from "../field.ts";
-import { MultiMap, type ObjectIndex } from "../object-index.ts";
+import { MultiMap, ObjectIndex } from "../object-index.ts";
 import type { Workload } from "../workload.ts";
-import { closedRoute, guardFieldsOf, mayProtect } from "./guards.ts";
+import { guardFieldsOf, mayProtect } from "./guards.ts";
 import { routesOfHttpRoute } from "./http-routes.ts";
 import { routesOfIngress } from "./ingresses.ts";
 import type { ExposedPort } from "./policies.ts";
@@ -23,6 +24,9 @@ export interface Host extends ExposedPort {
   /** The item only responds with 503 for a path whose Service has no workload, and may be omitted. */
   readonly isPlaceholder?: boolean;
 }
+
+const closed = (route: Route): Route => ({ ...route, fields: { ...route.fields, ...unverifiedFields } });
+const placeOf = (one: Route) => `${one.isExact ? "exactly " : ""}${one.host.value}${one.path.value ?? "/"}`;
 
 /** Returns all routes in their order of precedence. A restricted route wins. Among HTTPRoutes, the oldest wins. */
 export const allRoutesOf = memoized((index: ObjectIndex): readonly Route[] => {
@@ -39,9 +43,16 @@ export const allRoutesOf = memoized((index: ObjectIndex): readonly Route[] => {
     ...index.ofKind("Ingress").flatMap((root) => routesOfIngress(root.as())),
     ...httpRoutes.flatMap((root) => routesOfHttpRoute(root.as(), index)),
   ]
-    .map((route) => (isClosed(route) ? closedRoute(route) : route))
+    .map((route) => (isClosed(route) ? closed(route) : route))
     .sort((a, b) => rank(a) - rank(b) || openness(a) - openness(b));
 });
+
+/** Returns whether a `refused` route of the objects has a path that none of their ordinary routes restricts. */
+export function closesPaths(objects: readonly KubernetesObject[]): boolean {
+  const routes = allRoutesOf(new ObjectIndex(objects, []));
+  const restricted = new Set(routes.filter((one) => !one.role && isRestricted(one)).map(placeOf));
+  return routes.some((one) => one.role === "refused" && !restricted.has(placeOf(one)));
+}
 
 export function selectedByRoutes(
   routes: readonly Pick<Route, "targets">[],
@@ -58,15 +69,15 @@ function servedRoutesOf(index: ObjectIndex): readonly Route[] {
   const targetsOf = ({ targets }: Route) =>
     targets.map(({ name, port }) => `${name.value}:${port.value}`).join();
   for (const route of allRoutesOf(index).filter(({ role }) => role !== "redirect")) {
-    const { host, path, origin, weightTotal } = route;
-    const place = `${route.isExact ? "exactly " : ""}${host.value}${path.value ?? "/"}`;
+    const { path, origin, weightTotal } = route;
+    const place = placeOf(route);
     const first = served.get(place);
     if (first === undefined) {
       if (weightTotal === undefined) served.set(place, route);
       else path.note(`this canary gets requests once another Ingress routes ${place}`);
     } else if (first.role === "refused") {
       if (!isRestricted(route)) path.warning(`gets 503 until you delete ${formatKey(first.origin.object)}`);
-      served.set(place, isRestricted(route) ? route : closedRoute(route));
+      served.set(place, isRestricted(route) ? route : closed(route));
     } else if (weightTotal !== undefined && first.targets.length === 1) {
       const weight = weightTotal - (route.targets[0]?.weight ?? 0);
       if (route.guard ? !first.guard : isRestricted(route) && !isRestricted(first))
