@@ -384,7 +384,7 @@ const addOns: Readonly<Record<string, string>> = {
   "pod-api": " -n default",
   entrance: " image=haproxy",
   gitops: " repository=https://git.example.org/fleet.git git-image=git",
-  tasks: "",
+  tasks: " token=-",
   notify: " json=https://hooks.example.org/fleet",
   nats: " server=nats://nats.example.org:4222",
   ui: " host=fleet.example.org",
@@ -441,7 +441,7 @@ test.skipIf(!hasPromtool)(
       expect(await node.muster(words, input)).toMatchObject({ code: 0 });
     try {
       await run("apply -f -", "{name: cloud, namespace: muster, image: job, replicas: 0}");
-      for (const { name } of addonTable) await run(`add ${name}${addOns[name]}`);
+      for (const { name } of addonTable) await run(`add ${name}${addOns[name]}`, "example-token");
       await run("secret set password", "sesame");
       await new MusterClient(node.socketPath).stores.put(
         { namespace: "default", name: "web" },
