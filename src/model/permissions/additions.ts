@@ -5,7 +5,7 @@ import { siteValues } from "../ingress/site-values.ts";
 import { readSites } from "../ingress/site.ts";
 import { aliasNamesOf, formatAliasMap } from "../network/reach.ts";
 import type { DocumentView } from "../storage/document.ts";
-import type { DeploymentView, HeldUpdateView } from "../views.ts";
+import type { DeploymentView, FormerVersionView, HeldUpdateView } from "../views.ts";
 import { templateUseOf } from "./template-use.ts";
 
 export interface Additions {
@@ -74,9 +74,8 @@ export function heldUseFields(
  * Returns the active spec with the aliases, hosts and writable mounts that it can get without a further request, for
  * comparisons only. These come from a held update, and from the automatic rollback of an unfinished update.
  */
-export function withPendingUse({ spec, heldUpdate, rollout }: DeploymentView): DeploymentSpec {
-  const fallback =
-    rollout?.status === "done" ? undefined : rollout?.former.findLast(({ outcome }) => outcome === "ran");
+export function withPendingUse(view: DeploymentView): DeploymentSpec {
+  const [{ spec, heldUpdate }, fallback] = [view, fallbackOf(view)];
   if ((heldUpdate ?? fallback) === undefined) return spec;
   const mounts = [heldUpdate, fallback]
     .flatMap((one) => one?.writtenVolumes ?? [])
@@ -89,6 +88,13 @@ export function withPendingUse({ spec, heldUpdate, rollout }: DeploymentView): D
   ];
   const hosts = [...hostItemsOf(spec), ...(heldUpdate?.hosts ?? [])];
   return withHosts({ ...spec, aliases, template: { ...spec.template, containers } }, hosts);
+}
+
+/** Returns the version that the deployment returns to if its unfinished update fails. */
+export function fallbackOf({ rollout }: DeploymentView): FormerVersionView | undefined {
+  return rollout?.status === "done"
+    ? undefined
+    : rollout?.former.findLast(({ outcome }) => outcome === "ran");
 }
 
 /** The replicas' host name resolves below each alias map. */

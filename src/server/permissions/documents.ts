@@ -5,9 +5,8 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { isAllowed, type Caller } from "../../model/permissions/caller.ts";
 import { viewProblem } from "../../model/permissions/confinement.ts";
 import { documentChangeProblem } from "../../model/permissions/document-changes.ts";
-import { omitUndefined } from "../../model/omit-undefined.ts";
 import { valueOf, type Problem } from "../../model/problems/problem.ts";
-import type { DocumentKey, DocumentView } from "../../model/storage/document.ts";
+import type { Document, DocumentKey } from "../../model/storage/document.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import { operatorsOnly } from "./caller-errors.ts";
 import { requirePermission } from "./forbidden-errors.ts";
@@ -19,14 +18,16 @@ export function documentsFor(node: NodeApi, caller: Caller): NodeApi["documents"
   const checked = async <T>(
     key: DocumentKey,
     alias: string | undefined,
-    write: (current?: DocumentView) => Promise<Outcome<T, Problem>>,
+    write: (current?: Document) => Promise<Outcome<T, Problem>>,
   ): Promise<Outcome<T, Problem>> => {
     const listed = await deployments.list(key.namespace, { complete: true });
     const mayBeOwned = listed.some((one) => !isKnown(one) || viewProblem(one) !== undefined);
     const found = mayBeOwned || alias !== undefined ? await api.get(key) : undefined;
+    const isUnread = found?.ok === false && found.error.code !== "not-found";
+    if (isUnread && alias !== undefined) return found;
+    const current = found?.ok ? found.value : undefined;
     // A document that cannot be read counts as an operator's.
-    const current = found?.ok === false ? (found.error.code === "not-found" ? undefined : key) : found?.value;
-    const problem = documentChangeProblem(listed, key, current, alias);
+    const problem = documentChangeProblem(listed, key, isUnread ? key : current, alias);
     return problem === undefined ? write(current) : refused(problem);
   };
   return {
@@ -43,19 +44,16 @@ export function documentsFor(node: NodeApi, caller: Caller): NodeApi["documents"
       const keyed = (templateHash: unknown): unknown => shown({ templateHash }).templateHash;
       return ok({ ...shown(found.value), content: withoutEarlierStates(found.value.content, keyed) });
     },
-    put: ({ alias, ...spec }, options) =>
-      checked(spec, alias, async (current) => {
-        const named = (name?: string) => ({
-          ...spec,
-          ...omitUndefined({ alias: name }),
-          byEditor: true as const,
-        });
-        const written = await api.put(named(alias), options);
+    put: (spec, options) =>
+      checked(spec, spec.alias, async (current) => {
+        const { alias } = spec;
+        const written = await api.put({ ...spec, byEditor: true }, options);
         if (!written.ok || alias === undefined || alias === current?.alias) return written;
         // An operator may have taken the name meanwhile (recheck.ts).
         const problem = documentChangeProblem(await deployments.list(spec.namespace), spec, undefined, alias);
         if (problem === undefined) return written;
-        valueOf(await api.put(named(current?.alias), { requestId: Bun.randomUUIDv7() }));
+        const undo = { requestId: Bun.randomUUIDv7() };
+        valueOf(await (current ? api.put(current, undo) : api.delete(spec, undo)));
         return refused(problem);
       }),
     delete: (key, options) => checked(key, undefined, () => api.delete(key, options)),

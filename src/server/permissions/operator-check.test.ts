@@ -1,7 +1,11 @@
-import { afterAll, afterEach, describe, expect, spyOn, test } from "bun:test";
+import { afterAll, afterEach, describe, expect, mock, spyOn, test } from "bun:test";
 import { userAt } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
+import { undeclaredVersion } from "../../model/deployment/update-order.ts";
+import { refused } from "../../model/outcome.ts";
+import { valueOf } from "../../model/problems/problem.ts";
 
 // Each node sees only a part of the fleet.
 const node = await createMemoryNode({ nodes: 12, viewSize: 8 });
@@ -23,7 +27,19 @@ const forges = (name: string) => ({
 });
 const active = async () => (await client.deployments("shop")).filter(({ status }) => status === "active");
 
+/** Lists `shop/other` as a deployment whose cohort does not respond, until the returned spy is restored. */
+function silenceOther() {
+  const { deployments } = node.agent;
+  const list = deployments.list.bind(deployments);
+  return spyOn(deployments, "list").mockImplementation(async (...request) =>
+    (await list(...request)).map((one) =>
+      one.name === "other" ? { ...one, freshness: { ...one.freshness, source: "charter" as const } } : one,
+    ),
+  );
+}
+
 afterEach(async () => {
+  mock.restore();
   for (const { namespace, name } of await client.deployments(undefined))
     await node.muster(`delete ${namespace}/${name} --wait`);
   await node.muster("access rm ann");
@@ -44,7 +60,8 @@ describe("a verifier of an operator-only deployment", () => {
     expect(await admin(`${shared}/gate`)).toMatchObject(accepted);
     expect(await grant()).toMatchObject(forges("ann"));
     expect((await client.access()).access).toEqual([]);
-    expect(await admin(`${free}/gate`)).toMatchObject(accepted);
+    // A new restriction waits for the first census of the fleet.
+    await waitFor("the verifier has moved", async () => (await admin(`${free}/gate`)).code === 0);
     expect(await grant()).toMatchObject(accepted);
   });
 
@@ -67,6 +84,42 @@ describe("a verifier of an operator-only deployment", () => {
     expect(await node.muster("rollout undo shop/admin")).toMatchObject(forges("ann"));
   });
 
+  test("gets no editor while a version with host access can still serve", async () => {
+    const grant = () => node.muster("access add ann --role editor -n sso");
+    await node.muster("apply -f - --wait", manifest("admin", { privileged: true, ...guarded("sso/gate") }));
+    await apply("admin", { ...guarded("sso/gate"), update: { order: "stop-first", watch: "10m" } });
+    expect(await grant()).toMatchObject(forges("ann"));
+    await waitFor("the version with host access has stopped", async () => {
+      const { replicas, templateHash } = await client.inspect(key("admin"));
+      return replicas.every((one) => one.templateHash === templateHash);
+    });
+    expect(await grant()).toMatchObject(forges("ann"));
+  });
+
+  test("gets no editor while only a held update names it", async () => {
+    await admin("sso/gate");
+    const { spec } = await client.inspect(key("admin"));
+    await node.muster("delete shop/admin --wait");
+    await node.muster("apply -f - --wait", manifest("admin", {}));
+    await client.declare(
+      { ...spec, after: { "shop/absent": "ready" } },
+      { createOnly: false, afterVersions: { "shop/absent": undeclaredVersion } },
+    );
+    expect((await node.muster("access add ann --role editor -n sso")).errors).toContain(
+      "an update of the operator-only shop/admin is waiting",
+    );
+  });
+
+  test("may be a silent deployment's, which stops only grants that add a namespace", async () => {
+    const grant = (flags: string) => node.muster(`access add ann --role editor ${flags}`);
+    await grant("-n pr-* -n blog --token --expires 1d");
+    await apply("other", {});
+    silenceOther();
+    for (const flags of ["-n pr-* -n blog --token --expires 1d", "-n pr-1*"])
+      expect(await grant(flags)).toMatchObject(accepted);
+    expect((await grant("-n pr-*")).errors).toContain("no leader of shop/other responds");
+  });
+
   test("that already has an editor keeps running, and the next apply names the remedy", async () => {
     await admin("sso/gate");
     await node.agent.access.add({ name: "ann", role: "editor", namespaces: ["sso"] }, { by: "root" });
@@ -80,14 +133,35 @@ describe("a verifier of an operator-only deployment", () => {
   });
 });
 
+test("a verifier with host access shares its host with an editor's application, as in the guide", async () => {
+  await node.muster("access add ann --role editor -A");
+  const sso = manifest("sso", {
+    privileged: true,
+    hosts: [{ host: "admin.test", path: "/oauth2", port: 80 }],
+  });
+  expect(await apply("app", guarded("sso"))).toMatchObject(accepted);
+  expect(await node.muster("apply -f -", `${sso}\n---\n${manifest("app", guarded("sso"))}`)).toMatchObject(
+    accepted,
+  );
+  expect(
+    await editor.muster("apply -f -", manifest("app", { ...guarded("sso"), replicas: 2 })),
+  ).toMatchObject(accepted);
+});
+
+test("a program with api: namespace is not an editor of the deployments that came before it", async () => {
+  await apply("web", { aliases: ["sync"] });
+  expect(await apply("sync", { api: "namespace" })).toMatchObject(accepted);
+});
+
 describe("of two concurrent requests for one name or host, the later write is undone", () => {
-  /** Runs `rival` between the check and the write of the next request. */
-  function overtake(rival: () => Promise<unknown>): void {
+  type Written = Awaited<ReturnType<typeof node.agent.deployments.declare>>;
+  /** Runs `rival` between the check and the write of the next request, and `then` right after that write. */
+  function overtake(rival: () => Promise<unknown>, then = async (written: Written) => written): void {
     const { deployments } = node.agent;
     const spy = spyOn(deployments, "declare").mockImplementation(async (...request) => {
       spy.mockRestore();
       expect(await rival()).toMatchObject(accepted);
-      return deployments.declare(...request);
+      return then(await deployments.declare(...request));
     });
   }
   const hosts = [{ host: "admin.test", port: 80 }];
@@ -103,6 +177,45 @@ describe("of two concurrent requests for one name or host, the later write is un
     expect((await client.inspect(key("web"))).spec).toEqual(spec);
   });
 
+  test("also if the write added a restriction, and an ingress has not confirmed it", async () => {
+    const own = { host: "web.test", port: 80 };
+    await byEditor({ hosts: [own] });
+    overtake(byOperator, async (written) =>
+      refused({ code: "unreachable", message: "", stored: valueOf(written) }),
+    );
+    await byEditor({ aliases: ["admin"], env: { V: "2" }, hosts: [{ ...own, addresses: ["10.0.0.0/8"] }] });
+    expect((await client.inspect(key("web"))).spec).not.toHaveProperty("aliases");
+  });
+
+  test.each([
+    [{}, true],
+    [{ privileged: true, aliases: ["admin"] }, true],
+    [{ aliases: ["admin"] }, false],
+  ])("a later change to %j is kept: %p", async (fields, isKept) => {
+    await byEditor({});
+    overtake(byOperator, async (written) => {
+      expect(await apply("web", { ...fields, replicas: 2 })).toMatchObject(accepted);
+      return written;
+    });
+    expect(await byEditor({ aliases: ["admin"] })).toMatchObject({ code: 1 });
+    expect((await client.inspect(key("web"))).spec.replicas).toBe(isKept ? 2 : 1);
+  });
+
+  test.each([
+    ["an editor", () => byEditor({ hosts })],
+    ["an operator", byOperator],
+  ])("but the write of %s stays if a neighbour merely falls silent", async (_who, write) => {
+    await node.muster("access add ann --role editor -n shop");
+    overtake(
+      () => apply("other", {}),
+      async (written) => {
+        silenceOther();
+        return written;
+      },
+    );
+    expect(await write()).toMatchObject(accepted);
+  });
+
   test("an operator's first apply", async () => {
     await node.muster("access add ann --role editor -n shop");
     overtake(() => byEditor({ aliases: ["admin"] }));
@@ -110,8 +223,9 @@ describe("of two concurrent requests for one name or host, the later write is un
     expect(await active()).toMatchObject([key("web")]);
   });
 
-  test("an editor's document", async () => {
+  test.each([undefined, "earlier"])("an editor's document that had the content %p", async (earlier) => {
     const { documents } = node.agent;
+    if (earlier !== undefined) await editor.client.documents.put({ ...key("note"), content: earlier });
     const spy = spyOn(documents, "put").mockImplementation(async (...request) => {
       spy.mockRestore();
       expect(await byOperator()).toMatchObject(accepted);
@@ -119,6 +233,9 @@ describe("of two concurrent requests for one name or host, the later write is un
     });
     const written = editor.client.documents.put({ ...key("note"), content: "", alias: "admin=a.test" });
     await expect(written).rejects.toThrow("leads to shop/admin");
-    expect(await client.documents.get(key("note"))).not.toHaveProperty("alias");
+    const found = await documents.get(key("note"));
+    expect(found.ok ? [found.value.content, found.value.alias] : []).toEqual(
+      earlier ? [earlier, undefined] : [],
+    );
   });
 });

@@ -20,6 +20,7 @@ import { templateUseOf, type TemplateUse } from "../../model/permissions/templat
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { constraintParts } from "../../model/scheduling/constraints.ts";
 import { configNamesOf } from "../../model/storage/config.ts";
+import type { DeploymentView } from "../../model/views.ts";
 import { sourceProblem } from "../../node/containers/chosen-container.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import { undoTargetOf } from "../../node/requests/admission/admission.ts";
@@ -51,10 +52,7 @@ export class SpecCheck {
   }
 
   /** Returns the version that was checked. The write must name it, because the default may change meanwhile. */
-  async rollback(
-    key: DeploymentKey,
-    to: number | undefined,
-  ): Promise<{ to: number | undefined; recheck: Recheck }> {
+  async rollback(key: DeploymentKey, to?: number): Promise<{ to: number | undefined; recheck: Recheck }> {
     const found = await this.#api.deployments.inspect(key);
     if (!found.ok && found.error.code !== "not-found") throw new ProblemError(found.error);
     const target = found.ok ? undoTargetOf(found.value, to) : undefined;
@@ -88,26 +86,22 @@ export class SpecCheck {
   }
 
   /** Returns the part of the check that an operator's concurrent write can invalidate. */
-  async #check(
-    spec: DeploymentSpec,
-    use: TemplateUse,
-    before: DeploymentSpec | undefined,
-  ): Promise<() => Promise<void>> {
+  async #check(spec: DeploymentSpec, use: TemplateUse, before: DeploymentSpec | undefined) {
     this.#refuseForeignReferences(spec, before);
     await refuseNewWildcards(this.#api.quotas, spec, before);
-    const added = additionsOf(spec, before, use);
     const isNewRun = use.oneOffSource !== (before && templateUseOf(before.template).oneOffSource);
     const inherited = isNewRun ? await this.#volumesOfSource(spec.namespace, use.oneOffSource) : [];
-    const refuseTaken = async (): Promise<void> => {
-      await this.#refuseForeignHosts(spec, before);
-      await this.#refuseOverlaps({
-        ...added,
-        volumes: added.volumes.filter((one) => !inherited.includes(one)),
-      });
+    const refuseTaken = async (isRepeated: boolean, now?: DeploymentSpec): Promise<void> => {
+      await this.#refuseForeignHosts(now ?? spec, before);
+      const added = now ? additionsOf(now, before) : additionsOf(spec, before, use);
+      const volumes = added.volumes.filter((one) => !inherited.includes(one));
+      await this.#refuseOverlaps({ ...added, volumes }, isRepeated);
     };
-    await refuseTaken();
+    await refuseTaken(false);
     await refuseHolderChange(this.#api.deployments, spec, before);
-    return refuseTaken;
+    return async (now?: DeploymentView): Promise<void> => {
+      if (now === undefined || !viewProblem(now)) await refuseTaken(true, now && withPendingUse(now));
+    };
   }
 
   /** Checks the source of a one-off run. Returns the shared volumes that the source writes, as the run may too. */
@@ -162,18 +156,17 @@ export class SpecCheck {
   }
 
   /** Lists only the namespace, and only if the request adds something. */
-  async #refuseOverlaps(added: Additions): Promise<void> {
+  async #refuseOverlaps(added: Additions, isRepeated: boolean): Promise<void> {
     const { deployments, documents } = this.#api;
     const aliases = [...added.aliases, ...added.changedAliases];
     const [first] = [...aliases, ...added.hosts, ...added.volumes.map((one) => `the volume ${one}`)];
     if (first === undefined && !added.isNew) return;
-    const listed = await deployments.list(added.namespace, { complete: first !== undefined });
-    const others = listed.filter(({ name, status }) => status === "active" && name !== added.name);
     // One deployment without a leader must not block every new deployment of its namespace.
-    const views =
-      first === undefined
-        ? others.filter(isKnown)
-        : allKnown(others, `it is not known whether ${first} requires an operator`);
+    const complete = first !== undefined && !isRepeated;
+    const listed = await deployments.list(added.namespace, { complete });
+    const others = listed.filter(({ name, status }) => status === "active" && name !== added.name);
+    if (complete) allKnown(others, `it is not known whether ${first} requires an operator`);
+    const views = others.filter(isKnown);
     const isFirst = added.isNew && listed.every(({ status }) => status !== "active");
     if (isFirst || aliases.some((name) => name.includes("."))) await this.#refuseShadowing(added, isFirst);
     const owners = [
