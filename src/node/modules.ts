@@ -48,7 +48,6 @@ import { openData, type RegisteredVolumes } from "./containers/registered-volume
 import { MissingData } from "./containers/missing-data.ts";
 import { PeerImages } from "./images/peer-images.ts";
 import { StandbyCopies } from "./promises/admission/standby-copies.ts";
-import { unenforcedQuota } from "./promises/admission/unenforced-quota.ts";
 import { callNeedsOf } from "../model/deployment/template.ts";
 import { BlobSharing } from "./images/blob-sharing.ts";
 import { MetaGossip } from "./fleet/membership/meta-gossip.ts";
@@ -335,10 +334,7 @@ export class Modules {
       finalRefusal: (terms) => volumeMoves.fence.postponed(terms),
     });
     awards.addAdmissionCheck({ refusal: (terms) => this.csi.refuseAward(terms) });
-    const quotaPorts = { ...this.ports, quotas: this.quotas };
-    awards.addAdmissionCheck({
-      refusal: (terms) => unenforcedQuota(quotaPorts, peers.self, callNeedsOf(terms)),
-    });
+    awards.addAdmissionCheck({ refusal: (terms) => this.quotas.refusal(callNeedsOf(terms)) });
     if (network !== undefined) {
       awards.addAdmissionCheck({
         takenPorts: (deployment, ports) => network.portsOfOthers(deployment, ports),
@@ -405,6 +401,7 @@ export class Modules {
           return hosts.find((host) => !host.includes(":")) ?? hosts[0] ?? "127.0.0.1";
         },
         hasEditor: (namespace) => this.access.hasEditor(namespace),
+        quotaRefusal: (terms) => this.quotas.refusal(callNeedsOf(terms)),
         runtimes: this.runtimes,
         isOutageExcused: () => availability.current === "draining",
         isClosed: () => this.condition.isClosed,

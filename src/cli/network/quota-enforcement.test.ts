@@ -71,3 +71,14 @@ test.each([
     expect(found?.match(/the (\w+) limit/)?.[1]).toBe(resource);
   },
 );
+
+test("after a reboot, such a machine does not start a replica under the quota again", async () => {
+  node.world.powerOff(weak);
+  await node.world.startAgent(weak);
+  await waitFor("the start has failed", async () =>
+    JSON.stringify(await replicasOf("shop", "old")).includes(cause),
+  );
+  const running = () => node.world.running().flatMap((one) => (one.node === weak ? one.deployment : []));
+  await waitFor("the operator-only replica runs again", () => running().length > 0);
+  expect(running()).toEqual(["shop/admin"]);
+});

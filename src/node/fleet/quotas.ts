@@ -24,9 +24,12 @@ import { checkClient } from "../peers/deadlines.ts";
 import { isPattern, overlaps, selects } from "../../model/permissions/namespace-pattern.ts";
 import { shortList } from "../../model/short-list.ts";
 import { advise } from "../../model/problems/advice-text.ts";
+import { unenforcedLimit } from "../../model/quota/enforcement.ts";
+import type { PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 
 export interface QuotasPorts extends FleetRecordPorts {
   readonly namespaces: Pick<Namespaces, "admit">;
+  readonly missingCgroupFeatures?: readonly string[];
 }
 
 export interface QuotaWriteResult extends Confirmations {
@@ -88,6 +91,14 @@ export class Quotas {
   async of(namespace: string): Promise<Quota | undefined> {
     const { quota = {} } = (await this.covering(namespace)) ?? {};
     return hasLimits(quota) ? quota : undefined;
+  }
+
+  /** Returns a refusal if this machine's kernel cannot confine a replica to its quota. */
+  async refusal(needs: Pick<PlacementRequest, "name" | "access" | "runtime">): Promise<Refusal | undefined> {
+    const { missingCgroupFeatures: missing = [], peers } = this.#ports;
+    const quota = missing.length === 0 ? undefined : await this.of(needs.name?.split("/")[0] ?? "");
+    const detail = quota && unenforcedLimit(quota, missing, needs);
+    return detail && { node: peers.self, reason: "policy", detail };
   }
 
   /** Returns all quotas by namespace or pattern, after synchronizing with the directory nodes. */

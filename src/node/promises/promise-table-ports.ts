@@ -22,6 +22,7 @@ import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Fabric } from "../../ports/fabric.ts";
 import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
+import type { InstanceStepsPorts } from "./instances/steps.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 
 export interface AwardPorts {
@@ -38,6 +39,7 @@ export interface PromiseTableDriverPorts
     InstanceLeasePorts,
     CrashOutputPorts,
     ProblemLeasePorts,
+    Pick<InstanceStepsPorts, "hasEditor" | "quotaRefusal">,
     Pick<OwnOutagesPorts, "isOutageExcused"> {
   readonly turn: Turn;
   readonly images: ImageStore;
@@ -50,7 +52,6 @@ export interface PromiseTableDriverPorts
   readonly nodeAddress: () => string;
   readonly csi: CsiHost;
   readonly prober: Prober;
-  readonly hasEditor: (namespace: string) => boolean;
   readonly promisesMax?: number;
   /** Returns whether the node is cordoned. */
   readonly isClosed: () => boolean;

@@ -56,9 +56,9 @@ import type { FailedDeployments } from "./failed-deployments.ts";
 import { isCause } from "../../../model/causes/parse.ts";
 import { runtimeKindOf } from "../../../model/runtimes/runtime-table.ts";
 import { missingDevice } from "./missing-device.ts";
-import { unenforcedQuota, type UnenforcedQuotaPorts } from "./unenforced-quota.ts";
+import type { Quotas } from "../../fleet/quotas.ts";
 
-export interface OffersPorts extends PreparationsPorts, UnenforcedQuotaPorts {
+export interface OffersPorts extends PreparationsPorts {
   readonly promiseTable: {
     readonly awards: { portsOfOthers(deployment: string, ports: readonly PortSpec[]): readonly TakenPort[] };
     readonly failed: Pick<FailedDeployments, "retryForData">;
@@ -67,6 +67,7 @@ export interface OffersPorts extends PreparationsPorts, UnenforcedQuotaPorts {
     get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
   };
   readonly peers: { readonly self: NodeId };
+  readonly quotas: Pick<Quotas, "refusal">;
   readonly images: ImageStore;
   readonly store: Pick<Store, "availableBytes">;
   readonly nodeImages: { readonly standby: StandbyImages };
@@ -219,11 +220,11 @@ export class Offers {
 
   /** Returns a refusal for a reason that the promise table does not show. */
   async #unfit(needs: Omit<PlacementRequest, "count">): Promise<Refusal | undefined> {
-    const { runtimes, peers } = this.#ports;
+    const { runtimes, peers, quotas } = this.#ports;
     return (
       this.#missingSubnet(needs) ??
       missingDevice(runtimes, peers.self, needs.cdiDevices ?? []) ??
-      (await unenforcedQuota(this.#ports, peers.self, needs)) ??
+      (await quotas.refusal(needs)) ??
       (await this.#missingMount(needs))
     );
   }

@@ -92,6 +92,7 @@ export interface InstanceStepsPorts {
    */
   readonly namesAt: () => Promise<string | undefined>;
   readonly hasEditor: (namespace: string) => boolean;
+  readonly quotaRefusal: (terms: PromiseTerms) => Promise<{ readonly detail: string } | undefined>;
 }
 
 /** The result of a completed step, for the supervisor. */
@@ -275,6 +276,9 @@ export class InstanceSteps {
     signal: AbortSignal,
   ): Promise<void> {
     const { fabric, runtime, volumes, seal } = this.#ports;
+    // The promise may be older than the kernel that this machine has booted.
+    const refusal = await this.#ports.quotaRefusal(terms);
+    if (refusal !== undefined) throw new Error(refusal.detail);
     const unresolved = defined(container, "the container of a step");
     const image = await this.#imageOf(terms.template, unresolved);
     const expanded =
