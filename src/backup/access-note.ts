@@ -11,13 +11,7 @@ export function accessNote(grants: readonly Grant[]): string {
       token.expiresMs === undefined ? "never" : `${Math.ceil((token.expiresMs - sinceMs) / 86_400_000)}d`;
     return `  ${commandOf({ kind: "grant-access", ...grant })} --token --expires ${expires}\n`;
   });
-  return [
-    accounts.length > 0
-      ? `note: these accounts regain access: ${accounts.join(", ")}; repeat any muster access rm since the backup\n`
-      : "",
-    commands.length > 0
-      ? "note: a restore ends all tokens; create the ones that you still need, and update their clients and secrets:\n"
-      : "",
-    ...commands,
-  ].join("");
+  const regained = `note: these accounts regain access: ${accounts.join(", ")}; repeat any muster access rm since the backup\n`;
+  const ended = `note: a restore ends all tokens; create the ones that you still need, and update their clients and secrets:\n${commands.join("")}`;
+  return (accounts.length > 0 ? regained : "") + (commands.length > 0 ? ended : "");
 }

@@ -14,7 +14,6 @@ const knownNames: ReadonlySet<string> = new Set([
   "csi",
   "identity",
   "images",
-  "join-key",
   "leases",
   "lost+found",
   "muster.db",

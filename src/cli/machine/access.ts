@@ -12,11 +12,10 @@ import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../m
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { formatAge, formatDuration } from "../../format/duration.ts";
-import { parseDuration } from "../../manifest/values/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
-import { flag } from "../terminal/flags.ts";
+import { flag, parseDurationIn } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { formatUnconfirmed } from "../../format/unconfirmed.ts";
 import { podTokenNotes } from "./pod-token-notes.ts";
@@ -111,10 +110,7 @@ function parseRole(text: string): Outcome<Role, string> {
 }
 
 function parseTtl(text: string): Outcome<number | "never", string> {
-  if (text === "never") return ok(text);
-  const duration = parseDuration(text);
-  if (!duration.ok || (duration.value >= tokenTtlMsMin && duration.value <= tokenTtlMsMax)) return duration;
-  return refused(`is not between ${formatDuration(tokenTtlMsMin)} and ${formatDuration(tokenTtlMsMax)}`);
+  return text === "never" ? ok(text) : parseDurationIn(text, tokenTtlMsMin, tokenTtlMsMax);
 }
 
 function formatChange(change: AccessChange): string {

@@ -2,11 +2,10 @@ import { preferredAddresses } from "../../model/fleet/websocket-address.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { InvitesView } from "../../model/views.ts";
 import { inviteTtlMsMax, inviteTtlMsMin, parseInvite } from "../../node/identity/invite.ts";
-import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { formatAge, formatDuration } from "../../format/duration.ts";
+import { formatAge } from "../../format/duration.ts";
 import { usageFailure } from "../terminal/failure.ts";
-import { flag } from "../terminal/flags.ts";
+import { flag, parseDurationIn } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { connect, show, type Program } from "../root.ts";
 
@@ -97,12 +96,7 @@ function formatInvites(invites: InvitesView["invites"]): string {
 }
 
 function parseTtl(text: string): Outcome<number, string> {
-  const duration = parseDuration(text);
-  if (!duration.ok || (duration.value >= inviteTtlMsMin && duration.value <= inviteTtlMsMax)) return duration;
-  return {
-    ok: false,
-    error: `is not between ${formatDuration(inviteTtlMsMin)} and ${formatDuration(inviteTtlMsMax)}`,
-  };
+  return parseDurationIn(text, inviteTtlMsMin, inviteTtlMsMax);
 }
 
 /** Returns the command for each transport of the inviting node. */

@@ -3,6 +3,7 @@
  */
 import { InvalidArgumentError } from "commander";
 import { accessKinds, type AccessKind } from "../../model/fleet/node-policy.ts";
+import { formatDuration } from "../../format/duration.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 
@@ -182,4 +183,10 @@ export function parseLogFormat(text: string): Outcome<LogFormat, string> {
   return format === undefined
     ? { ok: false, error: `is not one of ${logFormats.join(", ")}` }
     : { ok: true, value: format };
+}
+
+export function parseDurationIn(text: string, minMs: number, maxMs: number): Outcome<number, string> {
+  const duration = parseDuration(text);
+  if (!duration.ok || (duration.value >= minMs && duration.value <= maxMs)) return duration;
+  return { ok: false, error: `is not between ${formatDuration(minMs)} and ${formatDuration(maxMs)}` };
 }

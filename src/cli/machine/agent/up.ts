@@ -99,11 +99,12 @@ async function start(
 
 /** Returns the backup to restore, if any. The backup is validated before anything on this machine changes. */
 async function restoredFleet(
-  { restore, passphraseFile, partial, json }: UpFlags,
+  flags: UpFlags,
   { origins }: Settings,
   dataDirectory: string,
   context: CliContext,
 ): Promise<RestoredFleet | undefined> {
+  const { restore, passphraseFile, partial } = flags;
   if (restore === undefined) {
     if ((passphraseFile ?? partial) === undefined) return undefined;
     throw usageFailure(
@@ -116,14 +117,7 @@ async function restoredFleet(
       "--restore cannot be used with --join, --invite or --invite-file: a machine either restores a fleet or joins one",
       "restore on the first machine, then join the others to it",
     );
-  const { fleet, note } = await restorable(
-    { file: restore, passphraseFile, isPartial: partial === true },
-    dataDirectory,
-    context.console.interrupted,
-  );
-  // Printed now, because an interrupted restore resumes without the file. A detached agent's log takes no stdout.
-  await (json === true ? context.console.writeError(note) : context.console.write(note));
-  return fleet;
+  return restorable(restore, flags, dataDirectory, context);
 }
 
 /** Returns the error for a socket that is in use, identifying the agent on it if possible. */

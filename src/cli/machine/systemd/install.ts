@@ -69,8 +69,10 @@ export function registerInstall(program: Program, context: CliContext): void {
       const proxy = await proxyVariables(await checkFlags(args, context), context);
       const proxyPath = proxyFileOf(options.unit);
       const proxyFile = proxy !== "" || existsSync(proxyPath) ? proxyPath : undefined;
-      const { start, copy } = await serviceCommand();
-      const unit = `${unitMark}\n${systemdUnit({ command: start, dataDirectory, flags: args, proxyFile })}`;
+      const own = selfCommand();
+      const copy = pathOfCopy(own);
+      await requireRootOwned(copy ? [dirname(copy)] : own);
+      const unit = `${unitMark}\n${systemdUnit({ command: copy ? [copy] : own, dataDirectory, flags: args, proxyFile })}`;
       if (parsedFlags.json !== true)
         for (const note of [...notes, ...(copy ? [`the service runs a copy that root owns, ${copy}`] : [])])
           await context.console.writeError(`note: ${note}\n`);
@@ -78,7 +80,7 @@ export function registerInstall(program: Program, context: CliContext): void {
         await context.console.write(parsedFlags.json === true ? `${JSON.stringify({ unit })}\n` : unit);
         return;
       }
-      const result = await install({ unit, proxy, start, copy }, options.unit, options.start);
+      const result = await install({ unit, proxy, copy }, options.unit, options.start);
       const inEffect = ["--data-dir", dataDirectory, ...args];
       await show(context, parsedFlags, { ...result, flags: inEffect }, ({ started, note, changed }) =>
         [
@@ -110,18 +112,10 @@ export function registerUninstall(program: Program, context: CliContext): void {
     });
 }
 
-interface ServiceCommand {
-  readonly start: readonly string[];
-  /** The path for a copy of this binary, if a user other than root can replace the original. */
-  readonly copy: string | undefined;
-}
-
-async function serviceCommand(): Promise<ServiceCommand> {
-  const own = selfCommand();
+/** Returns the path for a copy of this binary, if a user other than root can replace the original. */
+function pathOfCopy(own: readonly string[]): string | undefined {
   const isCopied = own.length === 1 && own.some(replaceablePart) && existsSync(binDirectory);
-  const copy = isCopied ? join(realpathSync(binDirectory), "muster") : undefined;
-  await requireRootOwned(copy ? [dirname(copy)] : own);
-  return { start: copy ? [copy] : own, copy };
+  return isCopied ? join(realpathSync(binDirectory), "muster") : undefined;
 }
 
 interface FlagRequest extends AgentFlags {
@@ -260,7 +254,7 @@ async function proxyVariables(
 }
 
 async function install(
-  { unit, proxy, start, copy }: ServiceCommand & { readonly unit: string; readonly proxy: string },
+  { unit, proxy, copy }: { readonly unit: string; readonly proxy: string; readonly copy: string | undefined },
   path: string,
   isToStart: boolean,
 ): Promise<ServiceResult> {
@@ -270,7 +264,7 @@ async function install(
     if (copy) await replaceFile(copy, await readFile(childCommand()[0] ?? ""), 0o755);
     if (proxy !== "") await replaceFile(proxyFileOf(path), proxy, 0o600);
     if (changed) await replaceFile(path, unit, 0o644);
-    await replaceFile(dockerDropInOf(path), dockerDropIn(nameOf(path), start), 0o644);
+    await replaceFile(dockerDropInOf(path), dockerDropIn(nameOf(path), copy ? [copy] : selfCommand()), 0o644);
   } catch (error) {
     throw new ProblemError(
       {

@@ -159,7 +159,7 @@ export const steps = {
     path=$program
     while [ "$starter" = service ] && [ "$path" != / ]; do
       [ -z "$(find "$path" -maxdepth 0 ! -uid 0 -o -perm /022)" ] ||
-        fail "a user other than root can change $path, from where the service runs. Copy $program to /usr/local/bin, run muster install from there, and restart the service"
+        fail "a user other than root can change $path, from where the service runs. Make root its only writer, or copy $program to /usr/local/bin, run muster install from there, and restart the service"
       path=$(dirname "$path")
     done
     [ -e "$file" ] && { echo present=yes; return; }
