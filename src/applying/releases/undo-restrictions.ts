@@ -1,7 +1,8 @@
 /** Keeps the current restrictions of hosts in an undo. */
 import type { MusterClient } from "../../client/muster-client.ts";
-import { deploymentName } from "../../model/deployment/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { formerHostsOf, withRestrictionsOf } from "../../model/ingress/restrictions.ts";
+import { ingressProgram } from "../../model/ingress/site.ts";
 import { verifiersOf } from "../../model/ingress/verifiers.ts";
 import type { ChangedObject } from "./stored.ts";
 import { decideDeployment, restoredSpec, type Decision } from "./undo-steps.ts";
@@ -12,22 +13,21 @@ export function keepingRestrictions(namespace: string, all: readonly Decided[]):
     one.view === undefined ? recreatedSpec(namespace, one) : restoredSpec(one.view.spec, one.decision);
   const views = all.flatMap(({ view }) => view ?? []);
   const [current, restored] = [views.map(({ spec }) => spec), all.flatMap((one) => specOf(one) ?? [])];
-  const verifiers = new Set<string>();
-  const decided = all.map((one) => {
+  const guard = (spec: DeploymentSpec) => withRestrictionsOf(spec, formerHostsOf(spec, current, restored));
+  const verifiers = restored.flatMap((spec) => (guard(spec) === spec ? [] : verifiersOf(guard(spec))));
+  return all.map((one) => {
     const spec = specOf(one);
-    const guarded = spec && withRestrictionsOf(spec, formerHostsOf(spec, current, restored));
-    if (guarded === undefined || guarded === spec || one.before === undefined) return one;
-    for (const name of verifiersOf(guarded)) verifiers.add(name);
-    const before = { ...one.before, settings: { ...one.before.settings, programs: guarded.programs } };
-    const decision = decideDeployment({ ...one, before }, one.view, views);
-    const kept = [decision.kept ?? [], "keeps the current restrictions of its hosts"].flat().join(" and ");
-    return { ...one, before, decision: { ...decision, kept } };
+    const isVerifier = spec !== undefined && verifiers.includes(deploymentName(spec));
+    if (isVerifier && one.decision.isStop === true)
+      return { ...one, decision: { kept: "is new but keeps running, because it is a host's verifier" } };
+    const needsRoute = isVerifier && spec.programs?.[ingressProgram] === undefined;
+    const programs = needsRoute ? { ...spec.programs, [ingressProgram]: [] } : spec && guard(spec).programs;
+    if (programs === spec?.programs || one.before === undefined) return one;
+    const before = { ...one.before, settings: { ...one.before.settings, programs } };
+    const { kept = [], ...decision } = decideDeployment({ ...one, before }, one.view, views);
+    const reason = needsRoute ? "stays a host's verifier" : "keeps the current restrictions of its hosts";
+    return { ...one, before, decision: { ...decision, kept: [kept, reason].flat().join(" and ") } };
   });
-  return decided.map((one) =>
-    one.decision.isStop === true && verifiers.has(deploymentName({ namespace, name: one.name }))
-      ? { ...one, decision: { kept: "is new but keeps running, because it is a host's verifier" } }
-      : one,
-  );
 }
 
 /** Keeps each Kubernetes object whose undo would open a host in the next translation. */

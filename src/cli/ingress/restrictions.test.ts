@@ -90,6 +90,16 @@ test("a failed atomic apply keeps the restriction that it added, and its new ver
   expect(await viewOf("atomic", "sso")).toMatchObject({ desired: 1 });
 });
 
+test("an undo that keeps a host's auth also keeps the route to its existing verifier", async () => {
+  const host = { ...open, auth: { service: "sso", port: 80 } };
+  const sso = { name: "sso", image: "web", application: "docs" };
+  await run(0, "apply -n routed -f - --wait", sso, wiki(open));
+  await run(0, "apply -n routed -f - --wait", { ...sso, ...next, programs: { entrance: [] } }, wiki(host));
+  expect(await run(0, "rollout undo -n routed --application docs")).toContain("sso returns to version 1");
+  expect(await hostsOf("routed")).toEqual([host]);
+  expect((await viewOf("routed", "sso")).spec.programs).toEqual({ "muster/entrance": [] });
+});
+
 test("the undo of a rename gives the restriction to the earlier deployment", async () => {
   await run(0, "apply -n back -f - --wait", { ...wiki(open), replicas: 0 });
   await run(0, "apply -n back -f - --wait --prune --application docs", wiki(guarded, { name: "pages" }));
