@@ -1,7 +1,9 @@
 /** kubectl and Helm go on after an object that is refused. No open route may then get a protected route's requests. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
+import { SimulatedProxy } from "../../sim/network/simulated-proxy.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
+import { mapAt } from "../../src/kubernetes/schema/json.ts";
 import { service, workload } from "../../src/kubernetes/translate/testing/objects.ts";
 import { gateway, httpRoute, ingress } from "../../src/kubernetes/translate/testing/routes.ts";
 import { hostItemsOf } from "../../src/model/ingress/claims.ts";
@@ -160,6 +162,30 @@ describe.concurrent.if(canRun("refused routes through kubectl and Helm", missing
       await serves("/ open, /admin closed");
     });
 
+    test("fails each helm upgrade while an ingress is silent, also if Helm skips the unchanged object", async () => {
+      await using stack = new AsyncDisposableStack();
+      const own = stack.adopt(await createMemoryNode({ images: ["app:1"] }), (one) => one.close());
+      const clients = stack.adopt(new KubernetesApi(own.socketPath, "shop"), (one) => one.close());
+      await own.muster("apply -n muster -f - --wait", "{name: entrance, image: app:1}");
+      const proxy = new SimulatedProxy(own.world, own.world.node(1));
+      const chart = join(clients.home, "chart");
+      await Bun.write(join(chart, "Chart.yaml"), "{apiVersion: v2, name: web, version: 1.0.0}");
+      const upgrade = async (...annotations: string[]) => {
+        const { tls: _empty, ...spec } = mapAt(ingress({}), "spec");
+        const objects = [...app, { ...ingress({}, ...annotations), spec }].map((one) => JSON.stringify(one));
+        await Bun.write(join(chart, "templates/all.yaml"), objects.join("\n---\n"));
+        return clients.run(`helm upgrade --install web ${chart} --server-side=false`);
+      };
+      const silence = { code: 1, errors: expect.stringContaining("the ingress on n1 has not confirmed") };
+      expect(await upgrade()).toMatchObject({ code: 0 });
+      await waitFor("the proxy has the host", () => JSON.stringify([...proxy.hosts]).includes("a.test"));
+      proxy.disconnect();
+      expect(await upgrade(office)).toMatchObject(silence);
+      expect(await upgrade(office)).toMatchObject(silence);
+      proxy.connect();
+      expect(await upgrade(office)).toMatchObject({ code: 0 });
+    });
+
     const target = { targetRef: { kind: "HTTPRoute", name: "admin" } };
     test.each<[string, object, string]>([
       ["apply", envoy("HTTPRoute", "admin"), "/ open, /admin closed"],
@@ -183,7 +209,7 @@ describe.concurrent.if(canRun("refused routes through kubectl and Helm", missing
       }
     });
 
-    test("is closed by muster apply while the files have its policy", async () => {
+    test("is closed by muster apply and through an undo, until its policy is pruned", async () => {
       const { namespace, text, serves } = namespaced();
       const apply = (...more: object[]) =>
         node.muster(
@@ -195,6 +221,9 @@ describe.concurrent.if(canRun("refused routes through kubectl and Helm", missing
       await serves("/admin closed");
       const alone = await node.muster(`plan -n ${namespace} -f -`, text([adminRoute()]));
       expect(alone.errors).toContain("securitypolicy/sso");
+      await node.muster(`rollout undo -n ${namespace} --application web`);
+      expect(await api.kubectl(`get securitypolicy -n ${namespace} -o name`)).toContain("sso");
+      await serves("/admin closed");
       await apply();
       await serves("/admin open");
     });

@@ -29,10 +29,8 @@ export async function writeRestrictions(
   if (document && stored && annotations[lastAppliedKey] !== undefined) {
     const changed = { ...annotations, [lastAppliedKey]: `${annotations[lastAppliedKey]} ` };
     const object = { ...stored.object, metadata: { ...stored.object.metadata, annotations: changed } };
-    await client.documents.put(
-      { ...document, content: formatRecord({ ...stored, object }) },
-      { ifMatch: document.etag },
-    );
+    const content = formatRecord({ ...stored, object });
+    await client.documents.put({ ...document, content }, { ifMatch: document.etag });
   }
   throw failed.reason;
 }

@@ -2,6 +2,9 @@
 import { randomInt } from "node:crypto";
 import { servedFormOf } from "../reading/objects/workload.ts";
 import * as v from "valibot";
+import { restrictAhead } from "../../../applying/deployments/restrictions.ts";
+import { isHelmRelease } from "../../../kubernetes/objects/snapshot.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import {
   formatKey,
   formatPath,
@@ -208,6 +211,11 @@ async function save(
     [before, notes] = [current, diagnostics];
     return record;
   });
+  // Helm's client-side apply skips unchanged objects, so the end of a release repeats the pending confirmations.
+  if (isHelmRelease(key) && stored.object.metadata.labels?.["status"] === "deployed" && !write.dryRun) {
+    const views = (await write.session.client.deployments(key.namespace)).filter(isKnown);
+    for (const error of await restrictAhead(write.session.client, views, [])) throw error;
+  }
   // The write has succeeded, even if this read fails.
   const read = await write.session.reader.refresh(key).catch(() => undefined);
   // With the version of a later holder's write, this client could overwrite that holder.
