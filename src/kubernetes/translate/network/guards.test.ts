@@ -244,6 +244,8 @@ test("a Gateway of another namespace, whose policies are unknown, is refused unl
   ];
   expect(placesOf("error", ...objects)).toEqual(["httproute/web spec.parentRefs[0].namespace"]);
   expect(translate({ objects, compatibility: { isStored: () => true } }).diagnostics).toMatchObject([
-    { severity: "warning" },
+    { severity: "warning", message: expect.stringContaining("the chart's value for it, to shop") },
   ]);
+  const own = httpRoute(undefined, "parentRefs: [{name: edge, namespace: shop}], hostnames: [a.test]");
+  expect(itemsOf(own)).toMatchObject([{ host: "a.test" }]);
 });

@@ -32,14 +32,14 @@ function backendFilters(field: Field): void {
   if (!items.some(({ value }) => guardFilters.includes(value?.type ?? ""))) filter(field);
 }
 
-const unseenPolicies =
-  "Muster cannot see the policies of another namespace; if none protects this Gateway, remove the field";
+const unseenPolicies = (own: string | undefined): string =>
+  `Muster cannot see the policies of another namespace; if none protects this route, set the field, or the chart's value for it, to ${own}, where the Gateway need not exist`;
 
 export const httpRouteSpec: Rules = {
   hostnames: "supported",
   parentRefs: {
     ...supported("name sectionName port"),
-    namespace: (field) => harmful(unseenPolicies, field.object.namespace)(field),
+    namespace: (field) => harmful(unseenPolicies(field.object.namespace), field.object.namespace)(field),
     ...each("group kind", refused("refer to a Gateway", gatewayGroup, "Gateway")),
   },
   rules: {
