@@ -1,11 +1,10 @@
 /** Compares two versions of a stored object for a plan. */
 import type { StoredObject } from "../../kubernetes/objects/stored-object.ts";
+import { lastAppliedKey } from "../../kubernetes/schema/rules/metadata-rules.ts";
 import { secretPlaceholder, type Difference } from "../../manifest/differences.ts";
 import { formatPath, type PathKey } from "../../manifest/field-path.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { fieldsOf } from "../formats/format.ts";
-
-const lastApplied = "kubectl.kubernetes.io/last-applied-configuration";
 
 /** Omits all values of a Secret, and marks data and annotations as private. */
 export function objectDifferences(before: StoredObject, after: StoredObject): readonly Difference[] {
@@ -15,7 +14,7 @@ export function objectDifferences(before: StoredObject, after: StoredObject): re
     return isSecret ? secretPlaceholder : typeof value === "string" ? value : JSON.stringify(value);
   };
   const compare = (old: unknown, recent: unknown, path: readonly PathKey[]): readonly Difference[] => {
-    if (old === recent || path[2] === lastApplied || path.join() === "metadata,generation") return [];
+    if (old === recent || path[2] === lastAppliedKey || path.join() === "metadata,generation") return [];
     if ([old, recent].every((value) => value === undefined || typeof value === "object")) {
       const [from, to] = [fieldsOf(old), fieldsOf(recent)];
       return [...new Set([...from.keys(), ...to.keys()])].flatMap((key) =>

@@ -10,13 +10,10 @@ import { formerHostsOf, openedPlaces } from "../../model/ingress/restrictions.ts
 import type { ChangedObject } from "../releases/stored.ts";
 
 function changesOf(namespace: string, steps: readonly ChangedObject[]): ObjectChanges {
+  const all = steps.map(({ name, before }) => ({ namespace, name, content: before?.content }));
   return {
-    put: steps.flatMap(({ name, before: { content } = {} }) =>
-      content === undefined ? [] : (objectInDocument({ namespace, name, content }) ?? []),
-    ),
-    remove: steps.flatMap(({ name, before }) =>
-      before?.content === undefined ? (objectKeyOf({ namespace, name }) ?? []) : [],
-    ),
+    put: all.flatMap(({ content, ...key }) => (content && objectInDocument({ ...key, content })) || []),
+    remove: all.flatMap((one) => (one.content === undefined ? (objectKeyOf(one) ?? []) : [])),
   };
 }
 
@@ -50,9 +47,8 @@ export async function openingObjects(
   const context = await readChangeContext(client, []);
   const before = [...snapshot.deployments.values()].map(({ spec }) => spec);
   const opens = (some: readonly ChangedObject[]): boolean => {
-    const after = planChanges(snapshot, changesOf(namespace, some), context).deployments.map(
-      ({ spec }) => spec,
-    );
+    const { deployments } = planChanges(snapshot, changesOf(namespace, some), context);
+    const after = deployments.map(({ spec }) => spec);
     return after.some((spec) => openedPlaces(formerHostsOf(spec, before, after), spec).length > 0);
   };
   if (!opens(steps)) return [];

@@ -131,10 +131,8 @@ class FleetObjectStore implements ObjectStore {
       return { stored: defined(stored, "the written object"), isCreated: current === undefined, diagnostics };
     });
     // The object is stored, so an error must not repeat its write.
-    if (restricting.length > 0)
-      await this.#queueOf(documentKeyOf(key).namespace).run(() =>
-        writeRestrictions(this.#client, key, restricting),
-      );
+    const queue = this.#queueOf(documentKeyOf(key).namespace);
+    if (restricting.length > 0) await queue.run(() => writeRestrictions(this.#client, key, restricting));
     return written;
   }
 

@@ -92,9 +92,7 @@ export class Field<T = unknown> {
   }
 
   /** Returns a function that withdraws and returns the errors since this call, and optionally the harmful values. */
-  trackRefusals(): (
-    includesHarmful: boolean,
-  ) => readonly { readonly origin: Field; readonly problem: string }[] {
+  trackRefusals(): (includesHarmful: boolean) => readonly Readonly<{ origin: Field; problem: string }>[] {
     const { diagnostics } = this;
     const start = diagnostics.length;
     return (includesHarmful) => {

@@ -11,9 +11,8 @@ export const guardPattern =
 export function isProtected(value: unknown): boolean {
   const text = JSON.stringify(value) ?? "";
   const names = text.matchAll(/"[\w.-]+\/([\w.-]+)":(?!""|"false")/g);
-  return (
-    /"(?:ExternalAuth|ExtensionRef)"/i.test(text) || names.some(([, name = ""]) => guardPattern.test(name))
-  );
+  const hasFilter = /"(?:ExternalAuth|ExtensionRef)"/i.test(text);
+  return hasFilter || names.some(([, name = ""]) => guardPattern.test(name));
 }
 
 /** The annotations that are converted, or that have no effect on who is admitted, with their accepted values. */

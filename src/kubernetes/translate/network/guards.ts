@@ -32,15 +32,14 @@ export function reportUnconverted(
   { isAlone, compatibility }: TranslationInput,
 ): void {
   const isStored = (field?: Field): boolean => field !== undefined && compatibility?.isStored(field) === true;
+  const restrictingKey = /\/auth-(?:url|type)$|list-source-range$/;
   const served = routes.filter(({ weightTotal }) => weightTotal === undefined);
   for (const [guard, own] of Map.groupBy(served, (route) => route.guard)) {
     if (guard === undefined || !("problem" in guard)) continue;
     const { origin, problem } = guard;
     const root = index.get<KubernetesObject & { spec: unknown }>(origin.object.kind, origin.object.name);
     const annotations = root?.get("metadata").get("annotations").entries() ?? [];
-    const auth = annotations.flatMap(([key, field]) =>
-      /\/auth-(?:url|type)$|list-source-range$/.test(key) ? field : [],
-    );
+    const auth = annotations.flatMap(([key, field]) => (restrictingKey.test(key) ? field : []));
     const addsAuth = origin.value === "ExternalAuth" || !auth.every(isStored);
     const staysProtected = auth.length > 0 && !addsAuth && isStored(root?.get("spec"));
     const mayFallThrough = (route: Route): boolean =>
@@ -59,9 +58,8 @@ export function reportUnconverted(
  */
 export function mayProtect({ value: policy }: Field, { origin }: Route, index: ObjectIndex): boolean {
   const route = index.get<HttpRoute>(origin.object.kind, origin.object.name);
-  const targets = ["targetRef", "targetRefs", "targetSelectors"].flatMap(
-    (key) => valueAt(policy, "spec", key) ?? [],
-  );
+  const keys = ["targetRef", "targetRefs", "targetSelectors"];
+  const targets = keys.flatMap((key) => valueAt(policy, "spec", key) ?? []);
   return (targets.length > 0 ? targets : [{}]).some((target) => {
     const [kind, name] = [valueAt(target, "kind"), valueAt(target, "name")];
     if (kind === "Gateway" && name) return route?.value?.spec.parentRefs?.some((one) => one.name === name);

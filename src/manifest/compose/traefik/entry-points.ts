@@ -89,15 +89,13 @@ export function traefikOf(services: readonly MapTree[], disabled: readonly Tree[
 
 /** Returns whether Traefik may take its static configuration from a file, which overrides all flags. */
 function mayReadFile(service: Tree): boolean {
-  const mounts = JSON.stringify(
-    ["volumes", "configs"].flatMap((key) => memberOf(service, key) ?? []).map(writtenOf),
-  );
+  const mounts = ["volumes", "configs"].flatMap((key) => memberOf(service, key) ?? []).map(writtenOf);
   const keys = settingLinesOf(service).map(([key]) => key);
   return (
     keys.length === 0 ||
     keys.includes("configfile") ||
     ["build", "env_file", "volumes_from"].some((key) => memberOf(service, key)) ||
-    /traefik\.(?:ya?ml|toml)|\/(?:etc(?:\/traefik)?|\.config)\/?[":]/.test(mounts)
+    /traefik\.(?:ya?ml|toml)|\/(?:etc(?:\/traefik)?|\.config)\/?[":]/.test(JSON.stringify(mounts))
   );
 }
 
