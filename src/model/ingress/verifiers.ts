@@ -18,7 +18,7 @@ export const unverifiedFields = { backends: { [unverifiedKey]: 0 } };
 
 const unverifiedFault: VerifierFault = {
   message: "the route asks for authentication, but has no usable verifier",
-  next: "muster plan with the route's file says why; if kubectl or Helm left an Ingress named refused-*, correct the route, then delete that Ingress",
+  next: "the warnings in a plan of the route's file say why; if kubectl or Helm left an Ingress named refused-*, correct the route, then delete that Ingress",
 };
 
 export function unverifiedFaultOf(site: Site): VerifierFault | undefined {
