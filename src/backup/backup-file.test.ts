@@ -80,6 +80,10 @@ describe("a backup file", () => {
     expect(readBackup(unchanged, "f", undefined)).toEqual(backup);
   });
 
+  test("opens with the visible passphrase if it was written with a byte order mark before that", () => {
+    expect(readBackup(writeBackup(backup, "\uFEFFcorrect horse", 0), "f", "correct horse")).toEqual(backup);
+  });
+
   test("can be decrypted only with its passphrase", () => {
     expect(refusal(encrypted)).toBe("f is encrypted");
     expect(refusal(encrypted, "correct horse ")).toBe("wrong passphrase for f");

@@ -220,6 +220,8 @@ function decrypted(
     decipher.setAuthTag(bytes.subarray(-tagBytes));
     return Buffer.concat([decipher.update(bytes.subarray(0, -tagBytes)), decipher.final()]);
   } catch {
+    // In earlier backups, the byte order mark of the passphrase's file is part of the passphrase.
+    if (!passphrase.startsWith("\uFEFF")) return decrypted(bytes, encrypted, name, `\uFEFF${passphrase}`);
     throw refusal(`wrong passphrase for ${name}`, "use the passphrase that the backup was written with");
   }
 }

@@ -9,6 +9,7 @@ import { createFleet } from "../../../node/identity/bootstrap-fleet.ts";
 import { loadIdentity, saveIdentity, type Identity } from "../../../node/identity/identity.ts";
 import { readBackup, writeBackup } from "../../../backup/backup-file.ts";
 import { RestoredFleet } from "../../../backup/restored-fleet.ts";
+import { readPassphrase } from "./passphrase.ts";
 import { readRestored } from "../../../node/identity/pending-restore.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import { unknownDataNode } from "../../../model/storage/unknown-data-node.ts";
@@ -47,6 +48,17 @@ const bare = (text: string) => node.muster(`--socket ${node.socketPath} --data-d
 const backup = (text: string) => bare(`${text} --passphrase-file ${passphraseFile}`);
 const read = () => readBackup(readFileSync(file), file, passphrase);
 const program = [process.execPath, join(import.meta.dir, "../../../main.ts")];
+
+test("a backup does not overwrite its passphrase", async () => {
+  expect(await backup(`${passphraseFile} --force`)).toMatchObject({ code: 2 });
+  expect(readFileSync(passphraseFile, "utf8")).toBe(`${passphrase}\n`);
+});
+
+test("a byte order mark and CRLF are not part of a passphrase", async () => {
+  writeFileSync(file, `\uFEFF${passphrase}\r\n`);
+  expect(await readPassphrase(file, new AbortController().signal)).toBe(passphrase);
+  rmSync(file);
+});
 
 test("nothing is written without a passphrase, or with an empty one", async () => {
   for (const text of [file, "-", `${file} --passphrase-file /dev/null`])

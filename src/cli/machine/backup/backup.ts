@@ -94,6 +94,8 @@ export function registerBackup(program: Program, context: CliContext): void {
           "a backup needs a passphrase, because it contains the fleet's keys and secrets",
           "add --passphrase-file FILE, and keep a copy of that file outside the fleet",
         );
+      if (!isStream && resolve(file) === resolve(options.passphraseFile))
+        throw usageFailure(`the backup would overwrite its passphrase in ${file}`, "name another file");
       const passphrase = await readPassphrase(options.passphraseFile, context.console.interrupted);
       const client = connect(flags, context);
       const { members, hidden } = await listMachines(client, options.partial === true);
