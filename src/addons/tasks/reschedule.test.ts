@@ -18,13 +18,16 @@ test.each(["stays off", "reboots"])(
     const running = {
       client,
       self,
-      values: { "max-tasks": "9" },
+      values: { "max-tasks": "9", token: "sesame" },
       signal: stop.signal,
       log: (line: string) => logged.push(line),
     };
     const api = new TaskApi(running);
+    const headers = { authorization: "Bearer sesame" };
     const request = async <T>(init: RequestInit = {}): Promise<T> =>
-      JSON.parse(await (await api.handle(new Request("http://localhost/tasks", init))).text());
+      JSON.parse(
+        await (await api.handle(new Request("http://localhost/tasks", { ...init, headers }))).text(),
+      );
     const reach = (expected: Readonly<Record<string, number>>, isMoved: (task: Task) => boolean) =>
       waitFor("the tasks reach the expected states", async () => {
         const tasks = await request<readonly Task[]>();

@@ -34,6 +34,8 @@ function registerLoad(image: ImageCommand, context: CliContext): void {
     .option("--local", "load the images on this node only")
     .action(async (archive, options, command) => {
       const flags = command.optsWithGlobals();
+      if (options.allNamespaces === true && command.getOptionValueSourceWithGlobals("namespace") === "cli")
+        throw usageFailure("-A and -n cannot be combined", "use -n for one namespace, or -A for all");
       const client = connect(flags, context);
       const namespace = options.allNamespaces === true ? allNamespaces : flags.namespace;
       const settings = omitUndefined({ name: options.name, local: options.local, namespace });

@@ -70,3 +70,8 @@ test("image load names both architectures if the image is the laptop's", async (
     expect.stringMatching(`linux/${own}[^]*next: build the image for linux/${fleets}`),
   ]);
 });
+
+test("image load refuses -A together with -n", async () => {
+  const { code, errors } = await node.muster("image load - -A -n shop", "archive");
+  expect([code, errors]).toEqual([2, expect.stringContaining("-A and -n")]);
+});
