@@ -20,7 +20,7 @@ import { waitingRules } from "./haproxy/waiting.ts";
 import type { Listening } from "./listening.ts";
 import { has, placeOf, wildcardOver, type Claim, type Owners } from "../../model/ingress/owners.ts";
 import type { Certified } from "./certificates/served.ts";
-import { replicaWeights, servingClaims } from "../../model/ingress/shared-sites.ts";
+import { replicaWeights, restrictionsOf, servingClaims } from "../../model/ingress/shared-sites.ts";
 import { accessOf, authOf, verifierUseOf } from "../../model/ingress/verifiers.ts";
 import type { VerifierAccess, VerifierUse } from "../../model/ingress/verifiers.ts";
 
@@ -256,7 +256,8 @@ function backendOf(
   ];
   // `leastconn` ignores the weights of idle servers.
   if (weights !== undefined) rules.push("balance roundrobin");
-  const group = `${auth ? authPrefix : ""}${digest(key, deployment, site.kind, accessRestrictionsOf(site), ...identity)}`;
+  const restrictions = restrictionsOf({ deployment, site });
+  const group = `${auth ? authPrefix : ""}${digest(key, deployment, site.kind, restrictions, ...identity)}`;
   const members = claims.map((claim, index) => {
     const weight = weights?.[index];
     if (!("port" in claim.site) || weight === 0) return { ...claim, servers: [] };
@@ -272,7 +273,7 @@ function backendOf(
     poolGroup: group,
     rules,
     isPlain,
-    isOpen: site.kind === "web" && accessRestrictionsOf(site).length === 0 && identity.length === 0,
+    isOpen: site.kind === "web" && restrictions.length === 0 && identity.length === 0,
     ...(use && { verifier: verifierOf(use, routes.get(use.verifier)) }),
     members,
     servers: members.flatMap(({ servers }) => servers),
@@ -324,11 +325,6 @@ function serversOf(
   });
 }
 
-function accessRestrictionsOf(site: Site): readonly unknown[] {
-  if (site.kind === "closed") return [];
-  return [...site.addresses, ...(site.kind === "tls" ? [] : site.users), ...[authOf(site) ?? []].flat()];
-}
-
 /**
  * Returns the wildcard whose sites also apply to `host`. The wildcard must be owned by the same namespace,
  * with at least the host's priority.
@@ -371,7 +367,7 @@ function pathEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Ba
   const isVerified = paths.some(([, to]) => typeof to !== "string" && to.verifier !== undefined);
   if (paths.length === 1 && !isVerified) return paths.map(([prefix, to]) => [`${host}${prefix}`, { to }]);
   const isGuarded = paths.some(([, to]) =>
-    typeof to === "string" ? to === fixedBackends.closed : accessRestrictionsOf(to.site).length > 0,
+    typeof to === "string" ? to === fixedBackends.closed : restrictionsOf(to).length > 0,
   );
   return paths.flatMap(([prefix, to]): [string, Entry][] => {
     const mark = isGuarded ? digest(prefix.toLowerCase()) : "-";

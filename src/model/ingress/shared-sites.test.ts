@@ -33,6 +33,23 @@ test("a site is shared only with its owner's consent, in its namespace, and with
   expect(serving(verifiedBy("other"), verifiedBy("sso"))).toBe(1);
 });
 
+test.each([
+  ["users", [`ann:$2b$05$${"a".repeat(53)}`], [`bob:$2b$05$${"a".repeat(53)}`]],
+  ["addresses", ["192.0.2.0/24"], ["10.0.0.0/8"]],
+])("a deployment with %s shares a site only with an owner that has the same ones", (field, own, other) => {
+  const claimOf = (deployment: Claim["deployment"], value?: string[]): Claim => {
+    const item = { host: "a.example", port: 80, backends: { web: 1 }, ...(value && { [field]: value }) };
+    return { deployment, site: defined(readSites([item], []).sites[0], "a site") };
+  };
+  const serving = (first?: string[], second?: string[]): number => {
+    const claims = [claimOf("shop/a", first), claimOf("shop/b", second)];
+    const owners = settle({ stored: new Map(), before: new Map(), claims, unheard: new Set(), nowMs: 0 });
+    return [...servingClaims(owners, claims).values()].flat().length;
+  };
+  expect([serving(own, own), serving(own)]).toEqual([2, 2]);
+  expect([serving(undefined, own), serving(other, own)]).toEqual([1, 1]);
+});
+
 test("a backend's weight is divided among its ready replicas", () => {
   const weights = (...members: [Record<string, number>, number][]) =>
     replicaWeights(members.map(([backends, replicas]) => ({ site: siteOf(backends), replicas })));

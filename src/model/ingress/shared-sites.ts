@@ -34,20 +34,24 @@ export function servingClaims(
 
 /**
  * An editor can change a deployment without host access, which therefore gets no request of one with it. Only the
- * owner's options apply, so a deployment with `auth` joins only an owner with the same `auth`.
+ * owner's options apply, so the owner must have each of the deployment's restrictions.
  */
 function mayJoin(claim: Claim, owner: Claim): boolean {
   return (
     claim !== owner &&
-    (authOf(claim.site) === undefined || verificationOf(claim) === verificationOf(owner)) &&
+    new Set(restrictionsOf(claim)).isSubsetOf(new Set(restrictionsOf(owner))) &&
     namespaceOf(claim.deployment) === namespaceOf(owner.deployment) &&
     claim.hasApi === owner.hasApi &&
     (claim.hasHostAccess === true || owner.hasHostAccess !== true)
   );
 }
 
-function verificationOf(claim: Claim): string {
-  return JSON.stringify({ ...authOf(claim.site), service: verifierUseOf(claim)?.verifier });
+/** Returns a text for each of `auth`, `users` and `addresses` that the site has. */
+export function restrictionsOf(claim: Claim): readonly string[] {
+  const { site } = claim;
+  const auth = authOf(site) && [{ ...authOf(site), service: verifierUseOf(claim)?.verifier }];
+  const all = [auth ?? [], "users" in site ? site.users : [], "addresses" in site ? site.addresses : []];
+  return all.filter(({ length }) => length > 0).map((one) => JSON.stringify(one));
 }
 
 /**
