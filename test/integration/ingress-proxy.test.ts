@@ -10,6 +10,8 @@ import { createServer, connect as connectTcp } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { Json } from "../../src/model/deployment/programs.ts";
 import type { Route } from "../../src/model/watch/route.ts";
+import { defined } from "../../src/model/assert.ts";
+import { fileNames } from "../../src/addons/ingress/haproxy/configuration.ts";
 import { guessesMax } from "../../src/addons/ingress/haproxy/passwords.ts";
 import { Driver } from "../../src/addons/ingress/haproxy/driver.ts";
 import { senderAt, readProcesses } from "../../src/addons/ingress/haproxy/master.ts";
@@ -432,6 +434,30 @@ describe.skipIf(!hasHaproxy)("the ingress proxy", () => {
         return (await echo()) === "closed";
       });
     other.destroy();
+  });
+
+  test("a frozen old worker delays the acknowledgement only until it is known to forward its requests", async () => {
+    const restricted = wantedFor({ "shop/web": routeOf([{ host: "shop.test", users }], port, [1]) });
+    await serve(["shop.test"]);
+    const webSocket = await openWebSocket("shop.test");
+    const master = senderAt(`${proxy.directory}/${fileNames.master}`);
+    const pid = defined((await readProcesses(master)).current, "a worker");
+    await bring(restricted);
+    process.kill(pid, "SIGSTOP");
+    try {
+      // A restarted controller has not seen that worker respond.
+      const results = await Promise.all(
+        [driver, new Driver(proxy.directory)].map((one) => one.reconcile(restricted)),
+      );
+      expect(results).toEqual([true, false]);
+    } finally {
+      process.kill(pid, "SIGCONT");
+    }
+    expect(await webSocket.echo()).toBe("1 hello");
+    await waitFor("the session is closed", async () => {
+      await serve(["shop.test"], [3]);
+      return (await webSocket.echo()) === "closed";
+    });
   });
 
   test("GETs share a replica connection and each POST gets a new one, for runtime and configured servers alike", async () => {

@@ -53,8 +53,8 @@ export class Driver {
    */
   #trialSize = Infinity;
   #isBroken = false;
-  /** An old worker has not responded, so it may still apply earlier restrictions to its keep-alive connections. */
-  #hasStaleWorker = false;
+  /** Whether each old worker forwards new requests. Until then, it applies earlier restrictions to its connections. */
+  #forwards = new Map<number, boolean>();
   #dueMs: number | undefined;
   #earliestMs = 0;
   #loaded: readonly Certificate[] = [];
@@ -106,7 +106,7 @@ export class Driver {
       const message =
         "HAProxy rejected the new configuration and still serves the previous one; see its log for the reason";
       this.fault = this.#isBroken ? { kind: "reload", message } : undefined;
-      return isApplied && !this.#hasStaleWorker;
+      return isApplied && this.#forwards.values().every(Boolean);
     } catch (error) {
       this.servers = [];
       this.fault = { kind: "silent", message: `HAProxy is not accepting changes: ${errorMessage(error)}` };
@@ -171,10 +171,8 @@ export class Driver {
     this.#endedMs = new Map(
       [...this.#endedMs].filter(([, atMs]) => performance.now() - atMs < 10 * lingerMs),
     );
-    const drains = await Promise.allSettled(
-      old.map((pid) => this.#drainOldWorker(this.#senderFor(pid), wanted)),
-    );
-    this.#hasStaleWorker = drains.some(({ status }) => status === "rejected");
+    this.#forwards = new Map(old.map((pid) => [pid, this.#forwards.get(pid) ?? false]));
+    await Promise.allSettled(old.map((pid) => this.#drainOldWorker(pid, wanted)));
     const isOpen = (name: string): boolean => !this.#refused.has(name);
     const files = unloaded.map(({ file }) => file);
     const names = wanted.backends.filter(({ name, isPlain }) => !isPlain && !worker.backends.has(name));
@@ -191,10 +189,11 @@ export class Driver {
    * replicas that are gone. Sessions are closed individually, because an old worker rejects all commands that
    * act on a server.
    */
-  async #drainOldWorker(send: SendCommand, wanted: DesiredState): Promise<void> {
-    const map = this.#path("map");
+  async #drainOldWorker(pid: number, wanted: DesiredState): Promise<void> {
+    const [send, map] = [this.#senderFor(pid), this.#path("map")];
     if ((await send(`get map ${map} ${replacedKey}`)).includes("found=no"))
       await sendChecked(send, `add map ${map} ${replacedKey} yes`);
+    this.#forwards.set(pid, true);
     const ended = (await readServers(send)).filter(
       ({ name, sessions }) => sessions > 0 && hasEnded(name, wanted),
     );
