@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
+import { ingressName } from "../../model/ingress/status.ts";
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { createRng } from "../rng.ts";
 import { EndpointChangeLog } from "./change-log.ts";
@@ -158,4 +159,43 @@ test("a leader with 1,000 followers refuses another one, but accepts a node with
   expect(ask("late")).toEqual(["refer", "full"]);
   expect(ask("late")).toEqual(["refer"]);
   expect(ask("holder")).toEqual(["peers", "send"]);
+});
+
+/** Returns a subscriber that has a listing with a restricted host, and a function that sends it an open successor. */
+function withRestrictedHost(isOver: boolean, winner = "c".repeat(32)) {
+  const machine = new EndpointsMachine({ self, rng: createRng(1) }, endpointsDefaults);
+  const loser = "b".repeat(32);
+  const send = (from: string, epoch: number, more: object, now: number): number | undefined => {
+    const { endpoints } = listingAt(1, [{ replica: 0, node: from }]);
+    const programs = { [ingressName]: [{ host: "a.test", port: 80, ...more }] };
+    const own = { ...endpoints, group: `${deployment}.${epoch}.00000000`, epoch, programs };
+    const piece = fullUpdateOf({ endpoints: own, founder: from, isOver: isOver && from === loser });
+    machine.step({ kind: "message", from, message: { kind: "tell", pieces: [piece] } }, now);
+    return machine.current(deployment)?.endpoints?.epoch;
+  };
+  const members = (...ids: string[]) =>
+    ({ kind: "members", nodes: ids.map((id) => ({ id, isSuspect: false })) }) as const;
+  machine.step(members(self, loser, winner), 0);
+  machine.step({ kind: "follow", deployment }, 0);
+  send(loser, 1, { addresses: "192.0.2.0/24" }, 0);
+  return {
+    epochAfterOpening: (now: number) => send(winner, 2, {}, now),
+    loseLeader: (now: number) => machine.step(members(self, winner), now),
+  };
+}
+
+test("a winning lineage opens no host while the lineage that restricts it has a leader", () => {
+  const { epochAfterOpening, loseLeader } = withRestrictedHost(false);
+  expect([0, 11_000, 22_000].map(epochAfterOpening)).toEqual([1, 1, 1]);
+  loseLeader(22_000);
+  expect([31_000, 33_000].map(epochAfterOpening)).toEqual([1, 2]);
+});
+
+test("a node that leads the winning lineage does not count as the losing one's leader", () => {
+  const { epochAfterOpening } = withRestrictedHost(false, "b".repeat(32));
+  expect([0, 11_000].map(epochAfterOpening)).toEqual([1, 2]);
+});
+
+test("the restrictions of a deleted deployment do not delay its successor's endpoints", () => {
+  expect(withRestrictedHost(true).epochAfterOpening(0)).toBe(2);
 });

@@ -116,7 +116,7 @@ export class Subscriber {
     const before = watch.listing;
     const reading = mergeUpdate(before, piece);
     // Without an ack, the leader sends the update again.
-    if (reading.kind === "newer" && this.#awaitsAdoption(watch, reading.listing, now)) return;
+    if (reading.kind === "newer" && this.#awaitsAdoption(watch, reading.listing, from, now)) return;
     if (reading.kind === "loser") replies.leave.push(group);
     else if (reading.kind === "gap") replies.ask.push(this.#appliedVersion({ group, index: reading.index }));
     else if (reading.kind === "same") {
@@ -148,13 +148,15 @@ export class Subscriber {
    * the losing lineage keep running until the winner has adopted them (R2 in docs/internals/protocols/bootstrap.md).
    * A listing also waits if it would open a host, because the merge adds the losing lineage's restrictions.
    */
-  #awaitsAdoption(watch: Watch, next: Listing, now: Instant): boolean {
+  #awaitsAdoption(watch: Watch, next: Listing, from: NodeId, now: Instant): boolean {
     const known = watch.listing;
     if (known === undefined || known.endpoints.group === next.endpoints.group) return false;
     const hasRoute = ({ endpoints }: Listing): boolean =>
       endpoints.replicas.some(({ node }) => this.#nodes.has(node));
+    const opensHost = !known.isOver && openedPlaces(specOf(known), specOf(next)).length > 0;
+    // The merge has not begun while the losing lineage still has a leader.
+    if (opensHost && (watch.publisher ?? from) !== from) watch.adoptionEndsAt = undefined;
     const endsAt = watch.adoptionEndsAt ?? now + this.#options.adoptionMs;
-    const opensHost = openedPlaces(specOf(known), specOf(next)).length > 0;
     const awaits = !next.isOver && ((hasRoute(known) && !hasRoute(next)) || opensHost) && now < endsAt;
     watch.adoptionEndsAt = awaits ? endsAt : undefined;
     return awaits;
@@ -195,7 +197,7 @@ export class Subscriber {
     const watch = this.#watches.get(deployment);
     if (watch === undefined) return;
     const reading = piece === undefined ? undefined : mergeUpdate(watch.listing, piece);
-    if (reading?.kind === "newer" && !this.#awaitsAdoption(watch, reading.listing, now)) {
+    if (reading?.kind === "newer" && !this.#awaitsAdoption(watch, reading.listing, from, now)) {
       watch.listing = reading.listing;
       watch.isFresh = false;
       this.#changed(watch);
