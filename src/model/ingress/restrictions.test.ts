@@ -3,6 +3,7 @@ import type { DeploymentSpec } from "../deployment/spec.ts";
 import { singleContainer } from "../deployment/template.ts";
 import { hostItemsOf, withHosts } from "./claims.ts";
 import { addsRestriction, openedPlaces, withRestrictionsOf } from "./restrictions.ts";
+import { sitesMax } from "./site.ts";
 import { unverifiedFields } from "./verifiers.ts";
 
 const hash = `$2y$05$${"a".repeat(53)}`;
@@ -49,7 +50,7 @@ test.each(changes)("the reverse adds a restriction if %s", (_, before, after) =>
 test.each(changes)("the restrictions can be kept if %s", (_, before, after) => {
   const kept = withRestrictionsOf(specOf(after), specOf(before));
   expect(openedPlaces(specOf(before), kept)).toEqual([]);
-  expect(addsRestriction(kept, specOf(before))).toBe(false);
+  expect(withRestrictionsOf(kept, specOf(before))).toBe(kept);
 });
 
 test.each<[string, object[], object[], boolean]>([
@@ -58,8 +59,20 @@ test.each<[string, object[], object[], boolean]>([
   ["the host redirects", [wiki({ auth })], [{ host, redirectTo: "docs.example.org" }], false],
   ["a user is added", [wiki({ users: [ann] })], [wiki({ users: [ann, bob] })], false],
   ["a user is removed", [wiki({ users: [ann, bob] })], [wiki({ users: [ann] })], true],
+  [
+    "the port and the certificate change",
+    [wiki({ auth })],
+    [wiki({ auth, port: 81, certificate: "own" })],
+    false,
+  ],
+  [
+    "the verifier's fields are reordered",
+    [wiki({ auth })],
+    [wiki({ auth: Object.fromEntries(Object.entries(auth).toReversed()) })],
+    false,
+  ],
   ["the verifier changes", [wiki({ auth })], [wiki({ auth: { ...auth, service: "other" } })], true],
-  ["a protected host is added", [wiki()], [wiki(), docs({ auth })], false],
+  ["a protected host is added", [wiki()], [wiki(), docs({ auth })], true],
   ["a host for another port is added", [wiki({ auth })], [wiki({ auth }), docs({ port: 81 })], false],
   ["a closed route gets its verifier", [wiki(unverifiedFields)], [wiki({ auth })], false],
   ["a protected route is closed", [wiki({ auth })], [wiki(unverifiedFields)], true],
@@ -78,4 +91,24 @@ test("kept restrictions leave the other options and paths as they are", () => {
     wiki({ sticky: true, users: [ann] }),
     wiki({ sticky: true, path: "/admin", exact: false, stripPath: false, auth }),
   ]);
+});
+
+const networks = (count: number) => Array.from({ length: count }, (_, n) => `10.${n >> 8}.${n % 256}.0/24`);
+const hostsOf = (count: number, label: string, more: (n: number) => object = () => ({})) =>
+  Array.from({ length: count }, (_, n) => wiki({ host: `${label}${n}.example.org`, ...more(n) }));
+
+test.each([
+  ["number", hostsOf(sitesMax, "old", (n) => ({ path: `/p${n}`, addresses: networks(1) })), sitesMax],
+  ["size", [wiki({ addresses: networks(50) })], 30],
+])(
+  "the restricted hosts replace the others if the sum would exceed the limit on their %s",
+  (_, hosts, count) => {
+    const kept = hostItemsOf(withRestrictionsOf(specOf(hostsOf(count, "new")), specOf(hosts)));
+    expect(kept.length).toBe(hosts.length);
+    expect(kept).toEqual(hostItemsOf(specOf(hosts)));
+  },
+);
+
+test("the comparison of an overlong list, which no ingress serves, stops at the limit", () => {
+  expect(openedPlaces(specOf([wiki({ auth })]), specOf(hostsOf(400, "new")))).toHaveLength(sitesMax);
 });

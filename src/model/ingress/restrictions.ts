@@ -2,7 +2,8 @@
  * Compares the restrictions of two specs' hosts: `auth`, `users` and `addresses`. A restriction starts at once, and
  * ends only by a change of its own.
  */
-import type { Json } from "../deployment/programs.ts";
+import { canonicalJson } from "../canonical-json.ts";
+import { programsBytesMax, type Json } from "../deployment/programs.ts";
 import { deploymentName, type DeploymentSpec } from "../deployment/spec.ts";
 import { portsOf } from "../deployment/template.ts";
 import type { Problem } from "../problems/problem.ts";
@@ -10,7 +11,7 @@ import { shortList } from "../short-list.ts";
 import { hostItemsOf, withHosts } from "./claims.ts";
 import { placeOf, wildcardOver } from "./owners.ts";
 import { anyHost, isList } from "./site-values.ts";
-import { formatSitePath, placeOfSite, readSites, type Site } from "./site.ts";
+import { formatSitePath, placeOfSite, readSites, sitesMax, type Site } from "./site.ts";
 import { unverifiedFaultOf } from "./verifiers.ts";
 
 type Item = ReturnType<typeof hostItemsOf>[number];
@@ -22,10 +23,11 @@ type Field = (typeof fields)[number];
 /** An item of `hosts`. */
 interface Entry {
   readonly item: Item;
+  readonly index: number;
   readonly site: Site;
   readonly place: string;
   /** Each restriction of the item, with the verifier, the users or the networks that it admits. */
-  readonly admits: ReadonlyMap<Field, readonly string[]>;
+  readonly admits: ReadonlyMap<Field, ReadonlySet<string>>;
 }
 
 /** Requests that `weak` passes to the replicas, and to which `strict` applies the restrictions `missing`. */
@@ -39,33 +41,36 @@ interface Gap {
 
 type Comparison = (field: Field, strict: Entry, weak: Entry) => boolean;
 
+/** The limit bounds the leader's work. The ingress serves no host of a longer list. */
 function entriesOf(spec: DeploymentSpec): readonly Entry[] {
-  return hostItemsOf(spec).flatMap((item) =>
+  const items = hostItemsOf(spec).slice(0, sitesMax);
+  return items.flatMap((item, index) =>
     readSites([item], portsOf(spec.template)).sites.map((site) => {
-      const admits = fields.flatMap((field): [Field, string[]][] => {
-        if (field === "backends") return unverifiedFaultOf(site) ? [[field, []]] : [];
+      const admits = fields.flatMap((field): [Field, Set<string>][] => {
+        if (field === "backends") return unverifiedFaultOf(site) ? [[field, new Set()]] : [];
         const given = item[field] ?? [];
-        const all = (isList(given) ? given : [given]).map((one) => JSON.stringify(one));
+        const all = (isList(given) ? given : [given]).map((one) => canonicalJson(one));
         const admitsEveryone = field === "addresses" && all.some((one) => one.endsWith('/0"'));
-        return all.length === 0 || admitsEveryone ? [] : [[field, all]];
+        return all.length === 0 || admitsEveryone ? [] : [[field, new Set(all)]];
       });
-      return { item, site, place: placeOf(site), admits: new Map(admits) };
+      return { item, index, site, place: placeOf(site), admits: new Map(admits) };
     }),
   );
 }
 
-const hostsOver = (host: string): readonly string[] => [host, wildcardOver(host), anyHost];
 const portOf = ({ site }: Entry): number | undefined => ("port" in site ? site.port : undefined);
+const reachesReplicas = (entry: Entry): boolean =>
+  portOf(entry) !== undefined && !entry.admits.has("backends");
 
-/** Returns a function that finds the entry which the ingress selects for a host and a path or TLS port. */
-function routerOf(entries: readonly Entry[]): (host: string, place: string) => Entry | undefined {
-  const longestFirst = entries.toSorted((a, b) => b.place.length - a.place.length);
-  const byHost = Map.groupBy(longestFirst, ({ site }) => site.host);
-  return (host, place) =>
-    hostsOver(host)
-      .flatMap((one) => byHost.get(one) ?? [])
-      .find((one) => (one.site.kind === "tls" ? place === one.place : place.startsWith(one.place)));
+/** Returns the entries that apply to a host, in the order in which the ingress tries them. */
+function routesOf(entries: readonly Entry[], host: string): readonly Entry[] {
+  return [host, wildcardOver(host), anyHost].flatMap((one) =>
+    entries.filter(({ site }) => site.host === one).toSorted((a, b) => b.place.length - a.place.length),
+  );
 }
+
+const routeAt = (routes: readonly Entry[], place: string): Entry | undefined =>
+  routes.find((one) => (one.site.kind === "tls" ? place === one.place : place.startsWith(one.place)));
 
 export function hasRestriction(spec: DeploymentSpec): boolean {
   return hostItemsOf(spec).some((item) => fields.some((field) => field in item));
@@ -74,19 +79,21 @@ export function hasRestriction(spec: DeploymentSpec): boolean {
 function gapsOf(guarded: DeploymentSpec, other: DeploymentSpec, isMissing: Comparison): readonly Gap[] {
   if (!hasRestriction(guarded)) return [];
   const [ours, theirs] = [entriesOf(guarded), entriesOf(other)];
-  const [strictAt, weakAt, all] = [routerOf(ours), routerOf(theirs), [...ours, ...theirs]];
-  const hosts = [...new Set(all.map(({ site }) => site.host))];
-  const isOpen = (entry: Entry): boolean => portOf(entry) !== undefined && !entry.admits.has("backends");
-  return hosts.flatMap((host) => {
-    const isNew = !ours.some(({ site }) => hostsOver(host).includes(site.host));
-    const near = all.filter(({ site }) => isNew || hostsOver(host).includes(site.host));
+  const all = [...ours, ...theirs];
+  const hosts = new Map(all.map(({ site }) => [site.host, routesOf(ours, site.host)]));
+  const onAnyHost = new Map<string, readonly Entry[]>();
+  const everyAt = (place: string) =>
+    [...new Set(hosts.values().map((routes) => routeAt(routes, place)))].flatMap((one) => one ?? []);
+  return [...hosts].flatMap(([host, strictRoutes]) => {
+    const [isNew, weakRoutes] = [strictRoutes.length === 0, routesOf(theirs, host)];
+    const near = isNew ? all : [...strictRoutes, ...weakRoutes];
     return [...new Set(near.map(({ place }) => place))].flatMap((place): Gap[] => {
-      const weak = weakAt(host, place);
-      if (weak === undefined || !isOpen(weak)) return [];
+      const weak = routeAt(weakRoutes, place);
+      if (weak === undefined || !reachesReplicas(weak)) return [];
       // A new or renamed host opens a path and port that all earlier hosts restrict.
-      const earlier = (isNew ? hosts : [host])
-        .flatMap((one) => strictAt(one, place) ?? [])
-        .filter((one) => !isNew || portOf(one) === portOf(weak));
+      const earlier = isNew
+        ? onAnyHost.getOrInsertComputed(place, everyAt).filter((one) => portOf(one) === portOf(weak))
+        : [routeAt(strictRoutes, place) ?? []].flat();
       const missing = fields.filter((field) =>
         earlier.every((strict) => strict.admits.has(field) && isMissing(field, strict, weak)),
       );
@@ -99,7 +106,7 @@ function gapsOf(guarded: DeploymentSpec, other: DeploymentSpec, isMissing: Compa
 const isAbsent: Comparison = (field, _strict, weak) =>
   field === "backends" ? weak.admits.size === 0 : !weak.admits.has(field);
 const admitsMore: Comparison = (field, strict, weak) =>
-  weak.admits.get(field)?.some((one) => strict.admits.get(field)?.includes(one) !== true) ?? true;
+  weak.admits.get(field)?.isSubsetOf(strict.admits.get(field) ?? new Set()) !== true;
 
 /** The entry of a gap that has the longer path, and so names the gap. */
 const narrowerOf = ({ place, strict, weak }: Gap): Entry => (weak.place === place ? weak : strict);
@@ -131,12 +138,17 @@ export function openingProblem(
   };
 }
 
-/** Returns whether `after` refuses a request that `before` admits. No ingress serves a new deployment yet. */
+/** Returns whether `after` refuses a request that `before` may admit. No ingress serves a new deployment yet. */
 export function addsRestriction(before: DeploymentSpec | undefined, after: DeploymentSpec): boolean {
-  return before !== undefined && gapsOf(after, before, admitsMore).length > 0;
+  if (before === undefined || !hasRestriction(after)) return false;
+  const served = entriesOf(before).filter((one) => portOf(one) !== undefined);
+  const restricted = entriesOf(after).filter((one) => one.admits.size > 0 && reachesReplicas(one));
+  // A new route counts, because a silent ingress may still have an open one that an earlier change removed.
+  const hasNew = restricted.some(({ site, place }) => !routeAt(routesOf(served, site.host), place));
+  return hasNew || gapsOf(after, before, admitsMore).length > 0;
 }
 
-/** Returns `spec` with hosts that admit no request which `guarded` refuses. */
+/** Returns `spec` with hosts that admit no request which `guarded` refuses, or with its hosts if those are too many. */
 export function withRestrictionsOf(spec: DeploymentSpec, guarded: DeploymentSpec): DeploymentSpec {
   const gaps = gapsOf(guarded, spec, admitsMore);
   if (gaps.length === 0) return spec;
@@ -144,8 +156,7 @@ export function withRestrictionsOf(spec: DeploymentSpec, guarded: DeploymentSpec
   for (const gap of gaps) {
     const { host, place, strict, weak, missing } = gap;
     const added = Object.fromEntries<Json>(missing.map((field) => [field, strict.item[field] ?? null]));
-    const index = items.findIndex((item) => JSON.stringify(item) === JSON.stringify(weak.item));
-    if (weak.site.host === host && weak.place === place) items[index] = { ...weak.item, ...added };
+    if (weak.site.host === host && weak.place === place) items[weak.index] = { ...weak.item, ...added };
     else {
       const { path = "/", exact = false, stripPath = false } = narrowerOf(gap).item;
       items.push({
@@ -156,7 +167,8 @@ export function withRestrictionsOf(spec: DeploymentSpec, guarded: DeploymentSpec
       });
     }
   }
-  return withHosts(spec, items);
+  const fits = items.length <= sitesMax && JSON.stringify(items).length <= programsBytesMax;
+  return withHosts(spec, fits ? items : hostItemsOf(guarded));
 }
 
 /**
@@ -171,13 +183,12 @@ export function formerHostsOf(
   const versionIn = (all: readonly DeploymentSpec[], one: DeploymentSpec) =>
     all.find((other) => deploymentName(other) === deploymentName(one));
   const own = versionIn(before, spec) ?? withHosts(spec, []);
-  const claimed = new Set(entriesOf(spec).map(({ site }) => placeOfSite(site)));
+  const placesOf = (one: DeploymentSpec) => new Set(entriesOf(one).map(({ site }) => placeOfSite(site)));
+  const claimed = placesOf(spec);
   const inherited = before.flatMap((old) => {
     if (old === own || claimed.size === 0) return [];
-    const staying = entriesOf(versionIn(after, old) ?? withHosts(old, [])).map(({ site }) =>
-      placeOfSite(site),
-    );
-    const lost = entriesOf(old).filter(({ site }) => !staying.includes(placeOfSite(site)));
+    const staying = placesOf(versionIn(after, old) ?? withHosts(old, []));
+    const lost = entriesOf(old).filter(({ site }) => !staying.has(placeOfSite(site)));
     return lost.some(({ site }) => claimed.has(placeOfSite(site))) ? lost.map(({ item }) => item) : [];
   });
   return inherited.length === 0 ? own : withHosts(own, [...inherited, ...hostItemsOf(own)]);
