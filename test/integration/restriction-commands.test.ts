@@ -138,3 +138,21 @@ test("an apply that renames a deployment fails until the old one's restriction i
   proxy.connect();
   expect(await apply(renamed, flags)).toBe("");
 });
+
+test("a host that moves is restricted on its old deployment, and stays there until that is confirmed", async () => {
+  const other = { host: "other.test", port: 80 };
+  const open = { ...other, host: "shop.test" };
+  const web = { name: "web", image: "web" };
+  expect(await apply([{ ...web, hosts: [other, open] }], " --wait")).toBe("");
+  const moved = [
+    { ...web, hosts: [other] },
+    { ...manifests(true)[0], name: "site" },
+  ];
+  proxy.disconnect();
+  expect(await apply(moved)).toContain(silence);
+  expect(await apply(moved)).toContain(silence);
+  const { spec } = await client.inspect({ namespace: "shop", name: "web" });
+  expect(Object.values(spec.programs ?? {})).toEqual([[other, { ...open, addresses: [network] }]]);
+  proxy.connect();
+  expect(await apply(moved)).toBe("");
+});

@@ -6,6 +6,7 @@
 import { sleep } from "../../client/sleep.ts";
 import { claimsOfSpec, hostItemsOf, withHosts } from "../../model/ingress/claims.ts";
 import { namespaceOf, placeOf, wildcardOver, type Claim } from "../../model/ingress/owners.ts";
+import { withRestrictionsOf } from "../../model/ingress/restrictions.ts";
 import { readSites } from "../../model/ingress/site.ts";
 import { ingressKey } from "../../model/ingress/status.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -109,7 +110,10 @@ export function hostMovesOf({
       return successors.length === 0 ? [] : [{ item: kept, host: site.host, heirs: successors }];
     });
     const to = [...new Set(handed.flatMap(({ heirs: successors }) => successors))];
-    const items = [...hostItemsOf(from), ...handed.map(({ item }) => item)];
+    const [moving, claimed] = [handed.map(({ item }) => item), to.flatMap(hostItemsOf)];
+    // The successors' restrictions start before the switch.
+    const guarded = withRestrictionsOf(withHosts(from, moving), withHosts(from, claimed));
+    const items = [from, guarded].flatMap(hostItemsOf);
     const replicas = shrinking.includes(from) ? from.replicas : interimReplicas(from, view, to);
     const interim = { ...withHosts(from, items), replicas };
     const isValid =
@@ -161,7 +165,8 @@ export class HostMoves {
    * responses to the final writes.
    */
   async complete(written: SeveralWrites, declare: Declare): Promise<SeveralWrites> {
-    const accepted = new Set(written.writes.map(({ key }) => deploymentName(key)));
+    const confirmed = written.writes.filter((write) => !("unconfirmed" in write));
+    const accepted = new Set(confirmed.map(({ key }) => deploymentName(key)));
     const moves = [...this.#pending.values()].filter(({ from, to }) =>
       [from, ...to].every((spec) => accepted.has(deploymentName(spec))),
     );

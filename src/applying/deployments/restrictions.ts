@@ -7,7 +7,7 @@ import {
   openingProblem,
   withRestrictionsOf,
 } from "../../model/ingress/restrictions.ts";
-import { hasCode, ignoreRefusal, isUnconfirmed, ProblemError } from "../../model/problems/problem.ts";
+import { hasCode, ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { changesTemplate, type MovedTags } from "./moved-tags.ts";
 import type { Sequence } from "./sequence.ts";
@@ -41,22 +41,19 @@ export async function refuseOpenings(client: MusterClient, change: Change): Prom
   }
 }
 
-/**
- * Adds the restrictions of `specs` to the deployments that an apply changes or prunes only after a wait. Returns
- * the errors about silent ingresses.
- */
+/** Adds the restrictions of `specs` to the deployments that an apply changes or prunes only after a wait. */
 export async function restrictAhead(
   client: MusterClient,
   delayed: readonly DeploymentView[],
   specs: readonly DeploymentSpec[],
 ): Promise<readonly unknown[]> {
-  const unconfirmed: unknown[] = [];
+  const errors: unknown[] = [];
   for (const view of delayed) {
     const spec = withRestrictionsOf(view.spec, formerHostsOf(view.spec, specs, []));
     if (spec !== view.spec || view.isUnconfirmed === true)
       await client
         .declare(spec, { createOnly: false, basis: view, pins: view.pins ?? [] })
-        .catch((error: unknown) => (isUnconfirmed(error) ? unconfirmed.push(error) : ignoreRefusal(error)));
+        .catch((error: unknown) => errors.push(error));
   }
-  return unconfirmed;
+  return errors;
 }

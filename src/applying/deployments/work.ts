@@ -10,7 +10,7 @@ import { withMountSources } from "./mount-sources.ts";
 import { tagNotes } from "./moved-tags.ts";
 import { survey, type Survey } from "./survey.ts";
 import { pathsToCreate } from "./existing-specs.ts";
-import { deletion, orUnconfirmed } from "./writes.ts";
+import { deletion, storedDespite } from "./writes.ts";
 import type { DeclaredOrder } from "../../model/deployment/update-order.ts";
 import { joined, nothingWritten, writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
@@ -55,10 +55,9 @@ export async function workOfDeployments(
     const tags = tagsOf(spec);
     const missing = pathsToCreate(declared.composed?.missing ?? [], spec, there);
     const pins = order.runsAgain ? await pinsToRunAgain(client, found, spec) : tags.pins;
+    const terms = { createOnly: false, pins, sharers: found.sharers(spec), ...order };
     const { response, ...unconfirmed } = await withMountSources(spec, missing, () =>
-      orUnconfirmed(
-        send(moves.current(spec), { createOnly: false, pins, sharers: found.sharers(spec), ...order }),
-      ),
+      send(moves.current(spec), terms).then((stored) => ({ response: stored }), storedDespite),
     );
     const view = found.views.get(deploymentName(spec));
     const edits =

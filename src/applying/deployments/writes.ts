@@ -19,16 +19,9 @@ export async function deletion(client: MusterClient, key: Key): Promise<Deployme
 }
 
 /** A stored declaration counts as written although an ingress is silent, so that the rest of the apply goes on. */
-export function orUnconfirmed(
-  declared: Promise<DeploymentWrite["response"]>,
-): Promise<Pick<DeploymentWrite, "response" | "unconfirmed">> {
-  return declared.then(
-    (response) => ({ response }),
-    (error: unknown) => {
-      if (!(error instanceof ProblemError) || error.problem.stored === undefined) throw error;
-      return { response: error.problem.stored, unconfirmed: error };
-    },
-  );
+export function storedDespite(error: unknown): Pick<DeploymentWrite, "response" | "unconfirmed"> {
+  if (!(error instanceof ProblemError) || error.problem.stored === undefined) throw error;
+  return { response: error.problem.stored, unconfirmed: error };
 }
 
 /** Waits until a stopped or deleted deployment has no replica left. Returns at once for any other deployment. */

@@ -1,14 +1,12 @@
 /** Gives an undo the checks of an apply before its first write, so that a refused undo changes nothing. */
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { documentChangeProblem } from "../../model/permissions/document-changes.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { demandOf } from "../../model/quota/quota.ts";
 import { refuseForbidden, throwIfDenied } from "../deployments/permission-check.ts";
 import { combined } from "./stored.ts";
 import type { Prepared } from "./undo-plan.ts";
-import { restoredSpec } from "./undo-steps.ts";
-import { recreatedSpec, type Decided } from "./undo-volumes.ts";
+import { specsAfter, type Decided } from "./undo-volumes.ts";
 
 /** Runs requests for one deployment or object of an undo, with the permissions that its history allows. */
 export type Writer = (name: string, send: (client: MusterClient) => Promise<unknown>) => Promise<void>;
@@ -25,7 +23,7 @@ export async function checkUndo(client: MusterClient, prepared: Prepared): Promi
       const { version } = one.decision;
       if (version !== undefined)
         await writer.dryRunRollback({ namespace, name: one.name }, version).catch(throwIfDenied);
-      await refuseForbidden(writer, specsOf(namespace, one));
+      await refuseForbidden(writer, specsAfter(namespace, one));
     });
   await checkObjects(client, prepared, write);
   await checkTranslation(client, prepared, changed);
@@ -62,12 +60,6 @@ async function writerFor(client: MusterClient, { plan, undone }: Prepared): Prom
 }
 
 /** Returns the spec that the undo declares last, if any. After a rollback, its template is still the current one. */
-function specsOf(namespace: string, one: Decided): readonly DeploymentSpec[] {
-  const spec =
-    one.view === undefined ? recreatedSpec(namespace, one) : restoredSpec(one.view.spec, one.decision);
-  return spec === undefined ? [] : [spec];
-}
-
 async function checkObjects(client: MusterClient, { plan, objects }: Prepared, write: Writer): Promise<void> {
   const { namespace } = plan;
   const changed = objects.filter(({ decision }) => decision.text !== undefined);
@@ -87,7 +79,9 @@ async function checkTranslation(
   { plan: { namespace }, objects }: Prepared,
   changed: readonly Decided[],
 ): Promise<void> {
-  const specs = changed.flatMap((one) => specsOf(namespace, one)).filter(({ template }) => template.document);
+  const specs = changed
+    .flatMap((one) => specsAfter(namespace, one))
+    .filter(({ template }) => template.document);
   const steps = objects.filter(({ decision }) => decision.text !== undefined);
   if (specs.length + steps.length === 0 || (await client.self()).role === "operator") return;
   const { specsGainingNames } = await import("../kubernetes/restored-objects.ts");
@@ -101,7 +95,7 @@ async function checkQuota(
 ): Promise<void> {
   const declared = changed.flatMap((one) => {
     const limits = one.view?.rollout?.former.find(({ version }) => version === one.decision.version)?.limits;
-    return specsOf(namespace, one).map((spec) => ({ ...demandOf(spec), ...(limits && { limits }) }));
+    return specsAfter(namespace, one).map((spec) => ({ ...demandOf(spec), ...(limits && { limits }) }));
   });
   if (declared.length > 0) await client.planQuota(namespace, { declared, deleted: [] });
 }

@@ -1,20 +1,14 @@
 /** Finds the host names that an undo can return to their earlier deployments without downtime. */
-import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { writeSameVolume } from "../deployments/handover.ts";
 import { hostMovesOf, type HostMove } from "../deployments/host-moves.ts";
 import { conflictingPorts } from "../deployments/port-conflicts.ts";
-import { withSettings } from "./before.ts";
 import type { Prepared } from "./undo-plan.ts";
-import { restoredSpec } from "./undo-steps.ts";
+import { specsAfter } from "./undo-volumes.ts";
 
 /** A deployment that the undo stops keeps serving meanwhile, unless another one needs its port or volume. */
 export function hostMovesOfUndo({ plan: { namespace }, deployments }: Prepared): readonly HostMove[] {
   const changed = deployments.filter(({ decision }) => decision.text !== undefined);
-  const specs = changed.flatMap(({ name, view, before, decision }): DeploymentSpec | [] => {
-    if (view !== undefined) return restoredSpec(view.spec, decision);
-    if (before?.pruned === undefined) return [];
-    return withSettings({ namespace, name, replicas: 0, template: before.pruned }, before.settings);
-  });
+  const specs = changed.flatMap((one) => specsAfter(namespace, one));
   const views = changed.flatMap(({ view }) => view ?? []);
   const running = specs.filter(({ replicas }) => replicas > 0);
   const starting = running.filter(

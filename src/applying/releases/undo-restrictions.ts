@@ -5,18 +5,17 @@ import { formerHostsOf, withRestrictionsOf } from "../../model/ingress/restricti
 import { ingressProgram } from "../../model/ingress/site.ts";
 import { verifiersOf } from "../../model/ingress/verifiers.ts";
 import type { ChangedObject } from "./stored.ts";
-import { decideDeployment, restoredSpec, type Decision } from "./undo-steps.ts";
-import { recreatedSpec, type Decided } from "./undo-volumes.ts";
+import { decideDeployment, type Decision } from "./undo-steps.ts";
+import { specsAfter, type Decided } from "./undo-volumes.ts";
 
 export function keepingRestrictions(namespace: string, all: readonly Decided[]): readonly Decided[] {
-  const specOf = (one: Decided) =>
-    one.view === undefined ? recreatedSpec(namespace, one) : restoredSpec(one.view.spec, one.decision);
   const views = all.flatMap(({ view }) => view ?? []);
-  const [current, restored] = [views.map(({ spec }) => spec), all.flatMap((one) => specOf(one) ?? [])];
+  const current = views.map(({ spec }) => spec);
+  const restored = all.flatMap((one) => specsAfter(namespace, one));
   const guard = (spec: DeploymentSpec) => withRestrictionsOf(spec, formerHostsOf(spec, current, restored));
   const verifiers = restored.flatMap((spec) => (guard(spec) === spec ? [] : verifiersOf(guard(spec))));
   return all.map((one) => {
-    const spec = specOf(one);
+    const [spec] = specsAfter(namespace, one);
     const isVerifier = spec !== undefined && verifiers.includes(deploymentName(spec));
     if (isVerifier && one.decision.isStop === true)
       return { ...one, decision: { kept: "is new but keeps running, because it is a host's verifier" } };

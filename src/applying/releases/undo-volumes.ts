@@ -17,7 +17,7 @@ import {
 import type { DeploymentView, VolumeView } from "../../model/views.ts";
 import { volumeStorageOf, withSettings } from "./before.ts";
 import type { ChangedDeployment } from "./stored.ts";
-import { blocked, type Decision } from "./undo-steps.ts";
+import { blocked, restoredSpec, type Decision } from "./undo-steps.ts";
 
 export interface Decided extends ChangedDeployment {
   readonly view: DeploymentView | undefined;
@@ -58,6 +58,13 @@ export function recreatedSpec(
   const template = decision.template ?? before?.pruned;
   if (view !== undefined || template === undefined || decision.text === undefined) return undefined;
   return withSettings({ namespace, name, replicas: 0, template }, before?.settings ?? {});
+}
+
+/** Returns the spec that the undo declares last, if any. After a rollback, its template is still the current one. */
+export function specsAfter(namespace: string, one: Decided): readonly DeploymentSpec[] {
+  return [
+    one.view ? restoredSpec(one.view.spec, one.decision) : (recreatedSpec(namespace, one) ?? []),
+  ].flat();
 }
 
 /** Returns the volumes that the deployment had and lacks now, each with the storage that it had. */
