@@ -107,6 +107,24 @@ describe.each([
     expect(hostsOn(lost)).toEqual(restricted);
   });
 
+  test("a host that returns with a restriction waits for a proxy that missed its removal", async () => {
+    const node = await fleet(shape);
+    proxyOf(node).disconnect();
+    expect(await write({ ...key, replicas: 1, template })).toMatchObject({ ok: true });
+    await world.run(15_000);
+    await expectSilent("n5");
+    proxyOf(node).connect();
+    expect(await declare(restricted)).toMatchObject({ ok: true });
+  });
+
+  test("a first host is confirmed by proxies that did not follow its deployment", async () => {
+    await fleet(shape);
+    const plain = { ...key, name: "plain", replicas: 1, template };
+    expect(await write(plain)).toMatchObject({ ok: true });
+    expect(await write({ ...plain, programs: { [ingressName]: restricted } })).toMatchObject({ ok: true });
+    for (const proxy of proxies.values()) expect(proxy.hosts.get("shop/plain")).toEqual(restricted);
+  });
+
   test("a machine that is confirmed as off is not awaited, and boots with the restriction", async () => {
     const lost = await fleet(shape);
     world.powerOff(lost);
@@ -181,6 +199,39 @@ test("the need for a confirmation outlives the cohort's quorum", async () => {
   expect(await inspect()).not.toHaveProperty("isUnconfirmed");
 });
 
+test.each([
+  ["unconfirmed", true],
+  ["confirmed", false],
+])("a recovery from the directory record leaves a restriction %s", async (_state, isStuck) => {
+  await fleet({ nodes: 9, recoverAfterMs: 3_000 });
+  const { voters = [] } = await inspect();
+  const via = defined(
+    world.nodes.find(({ id }) => !voters.includes(id)),
+    "a node that is no voter",
+  );
+  proxyOf(via).isStuck = isStuck;
+  expect(await declare(restricted, via)).toMatchObject({ ok: !isStuck });
+  await world.run(2_000);
+  for (const node of world.nodes) if (voters.includes(node.id)) world.powerOff(node);
+  await world.run(60_000);
+  expect(await declare(restricted, via)).toMatchObject(
+    isStuck ? { error: { stored: {} } } : { value: { epoch: 2 } },
+  );
+});
+
+test("a deployment that is created again with a restriction waits for a proxy that has its earlier route", async () => {
+  const node = await fleet();
+  proxyOf(node).disconnect();
+  expect(await world.settle(agent().deployments.delete(key, { requestId: "delete" }), 30_000)).toMatchObject({
+    ok: true,
+  });
+  await world.run(30_000);
+  await expectSilent("n5");
+  await expectSilent("n5");
+  proxyOf(node).connect();
+  await expectQuickSuccess();
+});
+
 test("removing an unconfirmed restriction does not wait", async () => {
   proxyOf(await fleet()).disconnect();
   await expectSilent("n5");
@@ -197,14 +248,26 @@ test.each([
   await expectQuickSuccess();
 });
 
-test("a new restriction is refused while a machine has protocol 6", async () => {
-  const node = await fleet();
+async function downgrade(node: SimulatedNode): Promise<void> {
   world.killAgent(node);
   node.protocolVersions = [6, 6];
   await world.startAgent(node);
   await world.run(10_000);
+}
+
+test("while a machine has protocol 6, a new restriction is refused, and an unchanged one is accepted", async () => {
+  const node = await fleet();
+  await expectQuickSuccess();
+  await downgrade(node);
+  await expectQuickSuccess();
+  await expectQuickSuccess(open);
   expect(await declare(restricted)).toMatchObject({
     error: { code: "unsupported", message: expect.stringContaining("on n5") },
   });
   expect((await inspect()).spec.programs).toEqual({ [ingressName]: open });
+});
+
+test("a fleet without an ingress accepts a new restriction while a machine has protocol 6", async () => {
+  await downgrade(await fleet({}, "nowhere"));
+  await expectQuickSuccess();
 });

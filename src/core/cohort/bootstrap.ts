@@ -58,6 +58,7 @@ export interface BootstrapParams {
   readonly store?: StoreState;
   /** Versions of the dependencies that the deployment waits for. */
   readonly afterVersions?: AwaitedVersions;
+  readonly isUnconfirmed?: true;
   /**
    * ID of the create request. The state stores the response under this ID, so that a retry gets the same
    * response.
@@ -145,6 +146,7 @@ function declaredState(params: BootstrapParams): CohortState {
           epoch: params.epoch,
           index: bootstrapIndex,
           notes: [],
+          ...omitUndefined({ isUnconfirmed: params.isUnconfirmed }),
         }),
       ],
     ]),
@@ -159,7 +161,7 @@ function declaredState(params: BootstrapParams): CohortState {
     rollout: undefined,
     relations: undefined,
     job: params.lastRun && jobRestored(params.lastRun, templateHash, params.atMs),
-    ...omitUndefined({ store: params.store }),
+    ...omitUndefined({ store: params.store, unconfirmedIndex: params.isUnconfirmed && bootstrapIndex }),
     history: [
       {
         ...stamp,

@@ -42,7 +42,8 @@ export function recordWithDeclaration(state: CohortState): CohortRecord {
 /** Returns the declaration for the cohort record, or undefined if the spec is too large. */
 export function declarationFromState(state: CohortState): RecordDeclaration | undefined {
   const { job, unnamedData, ...rest } = state;
-  const bare = declarationIfSmall({ ...rest, pins: state.pins.get(state.templateHash) ?? [] });
+  const flag = state.unconfirmedIndex !== undefined && ({ isUnconfirmed: true } as const);
+  const bare = declarationIfSmall({ ...rest, ...flag, pins: state.pins.get(state.templateHash) ?? [] });
   const declaration = bare && { ...bare, ...omitUndefined({ job: job && withoutOutput(job), unnamedData }) };
   const fallback = fallbackOf(state);
   if (declaration === undefined || fallback === undefined) return declaration;
@@ -79,17 +80,13 @@ export function fallbackOf({
  * Returns only the fields of a declaration, or undefined if the spec is too large. Needs no `CohortState`,
  * and so also works before the cohort exists.
  */
-export function declarationIfSmall({
-  spec,
-  templateHash,
-  pins,
-  specVersion,
-  declaredMs,
-}: RecordDeclaration): RecordDeclaration | undefined {
+export function declarationIfSmall(given: RecordDeclaration): RecordDeclaration | undefined {
+  const { spec, templateHash, pins, specVersion, declaredMs, isUnconfirmed } = given;
   // Avoid serializing a large document only to measure it.
   if ((spec.template.document?.length ?? 0) > declarationMax) return undefined;
-  const isSmall = JSON.stringify(spec).length <= declarationMax;
-  return isSmall ? { spec, templateHash, ...pinsField(pins), specVersion, declaredMs } : undefined;
+  if (JSON.stringify(spec).length > declarationMax) return undefined;
+  const flag = omitUndefined({ isUnconfirmed });
+  return { spec, templateHash, ...pinsField(pins), specVersion, declaredMs, ...flag };
 }
 
 /** Returns the cohort record through which the fleet finds this cohort. */

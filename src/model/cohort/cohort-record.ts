@@ -106,6 +106,8 @@ export interface RecordDeclaration {
   readonly job?: JobState;
   /** As in `CohortState`. */
   readonly unnamedData?: readonly string[];
+  /** Set while `CohortState` has `unconfirmedIndex`. */
+  readonly isUnconfirmed?: true;
 }
 
 /** The last version that ran successfully. `successor` identifies the current version. */

@@ -42,7 +42,7 @@ export interface Addition {
  * gets neither a replica nor a vote of such a deployment. Delete a row once `oldestProtocol` reaches its version.
  */
 export const additions: Addition[] = [
-  { since: 7, change: (change) => change.kind === "hold" && "lost" in change },
+  { since: 7, change: (change) => (change.kind === "hold" && "lost" in change) || "isUnconfirmed" in change },
   { since: 7, spec: (spec) => spec.exposure !== undefined && exposuresOf(spec).size > 0 },
   {
     since: 7,
@@ -123,11 +123,6 @@ export function behindProblem(names: readonly string[]): Problem {
     message: `${names.join(", ")} ${are} an earlier release that does not support this`,
     next: `upgrade ${them}, then run the command again`,
   };
-}
-
-export function restrictionProblem(behind: readonly string[]): Problem {
-  const message = `nothing was changed: a new restriction of a host needs a confirmation, which the earlier release on ${behind.join(", ")} cannot give`;
-  return { ...behindProblem(behind), message };
 }
 
 export function privatePortProblem({ name }: DeploymentSpec, behind: readonly string[]): Problem {

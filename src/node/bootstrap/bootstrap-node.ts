@@ -149,11 +149,11 @@ class BootstrapNode {
    * deployment can be recovered from that record.
    */
   #declaration(): { readonly declaration?: RecordDeclaration } {
-    const { spec, templateHash, left, pins = [] } = this.#request;
-    const { clock } = this.#ports;
+    const { spec, templateHash, left, pins = [], isUnconfirmed } = this.#request;
+    const first = { specVersion: 1, declaredMs: this.#ports.clock.wallMs() };
     const declaration =
       left === undefined
-        ? declarationIfSmall({ spec, templateHash, pins, specVersion: 1, declaredMs: clock.wallMs() })
+        ? declarationIfSmall({ spec, templateHash, pins, ...first, ...omitUndefined({ isUnconfirmed }) })
         : declarationFromState(left.state);
     return declaration === undefined ? {} : { declaration };
   }
@@ -313,7 +313,7 @@ class BootstrapNode {
   }
 
   #accepted({ voters }: CohortRecord): WriteResponse {
-    const { deployment, spec, templateHash, epoch } = this.#request;
+    const { deployment, spec, templateHash, epoch, isUnconfirmed } = this.#request;
     const { placeable, isWaiting } = defined(this.#first, "the initial placement");
     const known = this.#ports.fleet();
     // Voters outside a partial view have just responded to the request for offers.
@@ -328,7 +328,8 @@ class BootstrapNode {
       notes.push(
         waitingNote(this.#ports.policy, this.#request, placeable, defined(this.#offerResults, "volunteers")),
       );
-    return { deployment, templateHash, desired: spec.replicas, changed: true, epoch, index: 1, notes };
+    const response = { deployment, templateHash, desired: spec.replicas, changed: true, epoch, index: 1 };
+    return { ...response, notes, ...omitUndefined({ isUnconfirmed }) };
   }
 
   #refuse(obstacle: BootstrapFailure): void {

@@ -63,6 +63,7 @@ export interface InitialSpec {
   readonly store?: StoreState;
   /** The versions of its dependencies that the deployment waits for. */
   readonly afterVersions?: AwaitedVersions;
+  readonly isUnconfirmed?: true;
   /** In a recovery, the surviving state of the previous cohort and the reason for the recovery. */
   readonly left?: {
     readonly state: CohortState;
@@ -219,6 +220,7 @@ export function initialState(
     hasBegun,
     lastRun,
     afterVersions,
+    isUnconfirmed,
     store,
     left,
     priorLeaseMs,
@@ -245,7 +247,7 @@ export function initialState(
           atMs,
           ...pinsField(pins),
           ...byField(by),
-          ...omitUndefined({ hasBegun, lastRun, store, afterVersions }),
+          ...omitUndefined({ hasBegun, lastRun, store, afterVersions, isUnconfirmed }),
         })
       : recoveredState(withDataNodes(left.state, dataNodes), {
           group,

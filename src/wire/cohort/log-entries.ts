@@ -181,6 +181,7 @@ const mergedLineagesSchema = v.pipe(
 );
 const metChange = {
   kind: v.literal("met"),
+  isUnconfirmed: v.exactOptional(v.literal(true)),
   node: idSchema,
   from: v.object({ group: groupIdSchema, specVersion: countSchema, line: lineSchema }),
   declared: v.exactOptional(

@@ -360,6 +360,7 @@ export const cohortRecordSchema = v.object({
       declaredMs: millisSchema,
       job: v.exactOptional(jobStateSchema),
       unnamedData: v.exactOptional(v.array(v.string())),
+      isUnconfirmed: v.exactOptional(v.literal(true)),
       fallback: v.exactOptional(
         v.object({
           version: countSchema,

@@ -136,6 +136,7 @@ test("a merge with a conflict keeps the restrictions of both lineages", () => {
   merge(harness, guarded, "web:1");
   expect(stateOf(harness).spec).toEqual(site(guarded, "web:1", 3));
   expect(stateOf(harness).heldUpdate).toBeUndefined();
+  expect(stateOf(harness).unconfirmedIndex).toBeDefined();
 });
 
 test("a merge adopts open hosts only without a new version", () => {

@@ -6,7 +6,12 @@ import { isStopped } from "../../../model/deployment/replica-count.ts";
 import { behindProblem } from "../../../model/fleet/protocol.ts";
 import type { Sha256 } from "../../../model/history/chain.ts";
 import { hostItemsOf } from "../../../model/ingress/claims.ts";
-import { openingProblem, withRestrictionsOf } from "../../../model/ingress/restrictions.ts";
+import {
+  addsRestriction,
+  hasRestriction,
+  openingProblem,
+  withRestrictionsOf,
+} from "../../../model/ingress/restrictions.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { embeddedConfigOf } from "../../../model/storage/config.ts";
@@ -24,14 +29,17 @@ export function declaresHosts(change: UserChange): boolean {
   return declared !== undefined && hostItemsOf(declared.spec).length > 0;
 }
 
-/** Returns the entry to log, with `restricted` if the hosts would otherwise lack a restriction. */
+/**
+ * Returns the entry to log, with `restricted` if the hosts would otherwise lack a restriction, and with
+ * `isUnconfirmed` if the entry adds a restriction or may keep an unconfirmed one.
+ */
 export function withRestrictions(
   state: CohortState,
   command: Extract<CohortCommand, { readonly requestId: string }>,
   fleet: KnownFleet,
   sha256: Sha256 | undefined,
 ): Outcome<CohortCommand, Problem> {
-  if (!declaresHosts(command)) return ok(command);
+  if ((command.kind !== "declare" && command.kind !== "met") || !declaresHosts(command)) return ok(command);
   const { state: after, history } = applyCommand(state, command, state.index + 1, sha256);
   if (after.status !== "active" || after.requests.get(command.requestId)?.ok !== true) return ok(command);
   const isReplaced = after.templateHash !== state.templateHash;
@@ -46,16 +54,19 @@ export function withRestrictions(
     const problem = openingProblem(state.spec, command.spec, { isNewVersion, isUpdating: isUpdating(state) });
     if (problem !== undefined) return refused(problem);
     if (isHeld) spec = withRestrictionsOf(spec, command.spec);
-  } else if (command.kind === "met" && command.declared !== undefined) {
+  } else if (command.declared !== undefined) {
     const isConflict = history.some(({ kind }) => kind === "conflict");
     if (isConflict) spec = withRestrictionsOf(spec, command.declared.spec);
     if (isConflict || isReplaced || isUpdating(state)) spec = withRestrictionsOf(spec, state.spec);
   }
-  if (spec === after.spec || spec.programs === undefined) return ok(command);
   const behind = outdatedNodeNames(fleet, 7);
-  if (behind.length === 0) return ok({ ...command, restricted: spec.programs });
+  const isPending = state.unconfirmedIndex !== undefined && hasRestriction(spec);
+  const isUnconfirmed = isPending || (behind.length === 0 && addsRestriction(state.spec, spec));
+  const flagged = isUnconfirmed ? { ...command, isUnconfirmed } : command;
+  if (spec === after.spec || spec.programs === undefined) return ok(flagged);
+  if (behind.length === 0) return ok({ ...flagged, restricted: spec.programs });
   // A merge cannot wait for the upgrade of the fleet.
-  return command.kind === "met" ? ok(command) : refused(behindProblem(behind));
+  return command.kind === "met" ? ok(flagged) : refused(behindProblem(behind));
 }
 
 /** Returns whether another version serves, or may yet start or return. */

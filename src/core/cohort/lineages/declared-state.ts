@@ -52,6 +52,7 @@ export function declaredState(record: CohortRecord, marksRecovery = true): Cohor
       series: record.series,
       priorLine: record.priorLine,
       unnamedData: declaration.unnamedData,
+      unconfirmedIndex: declaration.isUnconfirmed && state.index,
     }),
     specVersion,
     job: declaration.job ?? state.job,

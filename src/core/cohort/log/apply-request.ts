@@ -77,9 +77,13 @@ export function applyRequest(draft: Draft, change: UserChange & RequestStamp): v
     if (change.kind === "met") dropUpdate(draft, causeText("changed-elsewhere", { where: "partition" }));
     applySpec(draft, { ...draft.spec, programs: change.restricted }, draft.templateHash);
   }
-  if (change.kind === "declare") draft.unconfirmedIndex = change.isUnconfirmed && draft.index;
-  if (change.kind === "declare" && change.isUnconfirmed)
+  if ("isUnconfirmed" in change) {
+    draft.unconfirmedIndex = draft.index;
     draft.requests.set(requestId, ok({ ...response.value, isUnconfirmed: true }));
+  } else if (change.kind === "declare") draft.unconfirmedIndex = undefined;
+  // The cohort record has the flag too.
+  if ((draft.unconfirmedIndex === undefined) !== (draft.base.unconfirmedIndex === undefined))
+    draft.charterVersion += 1;
   if (change.endsConflicts === true) draft.conflicts = undefined;
   if (change.restatesSpec === true && !response.value.changed) {
     draft.specVersion += 1;

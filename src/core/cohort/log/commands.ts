@@ -88,7 +88,7 @@ type RequestedChange =
       readonly keepsVersion?: true;
       /** Added by the leader: stop reporting the last rollback. */
       readonly endsFailure?: true;
-      /** Added by the leader's node: the ingresses must confirm the restrictions of the hosts. */
+      /** Added by the receiving node or the leader: the ingresses must confirm the restrictions of the hosts. */
       readonly isUnconfirmed?: true;
     })
   /** Sent by a node: every ingress has applied the declaration at `index`. */
@@ -147,6 +147,7 @@ type RequestedChange =
       readonly from: Branch;
       readonly declared?: OtherDeclaration;
       readonly held: readonly HeldInstance[];
+      readonly isUnconfirmed?: true;
       /**
        * Added by the leader: differences in `update`, `job`, `application` and `guarantee` also count when
        * the two specs are compared.

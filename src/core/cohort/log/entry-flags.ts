@@ -18,7 +18,7 @@
  * | `keepsRunning`     | `scale`, `declare` | removes the highest slots, even if only their replicas run              |
  * | `keepsVersion`     | `declare`          | starts no version history                                               |
  * | `endsFailure`      | `declare`          | leaves the last automatic rollback reported                             |
- * | `isUnconfirmed`    | `declare`          | leaves no restriction for the ingresses to confirm                      |
+ * | `isUnconfirmed`    | `declare`, `met`   | leaves no restriction for the ingresses to confirm                      |
  * | `keepsCopies`      | `undo`             | also restores the former contents of configs and secrets                |
  * | `resetsOrder`      | `undo`, `failed`   | keeps `start-first`, although the restored template writes a new volume |
  * | `protectsData`     | `failed`, `award`  | rolls back, or awards only the earlier version during a pause           |
@@ -37,9 +37,8 @@
  * | `keepsCurrent`     | `storage`          | makes the other copy outdated at a `begin`                              |
  * | `staysCurrent`     | `storage`          | makes the `unusable` copy outdated                                      |
  *
- * The machine adds `keepsAdvice` and `restricted`, the job controller adds `isExact`, the replica controller adds `protectsData`,
- * the leader's RPC handler adds `isUnconfirmed`, and a replica's node adds the last three. The functions below add
- * the others. Each flag has a replay test in `entry-flags.test.ts`, or is named in its header.
+ * The machine adds `keepsAdvice`, `restricted` and `isUnconfirmed`, the job controller adds `isExact`, the replica controller adds `protectsData`,
+ * and a replica's node adds the last three. The functions below add the others. Each flag has a replay test in `entry-flags.test.ts`, or is named in its header.
  * A new flag may be logged only once `outdatedNodeNames` is empty for its protocol version.
  */
 import { numberInHash } from "../../../model/deployment/spec-version.ts";

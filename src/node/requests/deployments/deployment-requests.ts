@@ -174,11 +174,8 @@ export class DeploymentRequests implements DeploymentsApi {
     const written = await this.#withDeadline(spec, options, (timed) => this.#admitAndDeclare(spec, timed));
     if (!written.ok || written.value.isUnconfirmed !== true) return written;
     const { isUnconfirmed: _isUnconfirmed, ...stored } = written.value;
-    const problem = await this.#confirmation.confirm(
-      spec,
-      (await this.#liveRecordOf(spec))?.group,
-      stored.index,
-    );
+    const record = await this.#liveRecordOf(spec);
+    const problem = await this.#confirmation.confirm(spec, record?.group, stored.index);
     return problem === undefined ? ok(stored) : refused({ ...problem, stored });
   }
 
@@ -218,7 +215,8 @@ export class DeploymentRequests implements DeploymentsApi {
       },
       ifAbsent: async ({ offerResults, ...lookedUp }) => {
         if (basis !== undefined) return refused(await confirmedAbsence(this.#ports, spec, lookedUp));
-        const prepared = await prepareSpec(this.#ports, spec, "absent", options);
+        const current = lookedUp.record === undefined ? "absent" : "deleted";
+        const prepared = await prepareSpec(this.#ports, spec, current, options);
         if (!prepared.ok) return prepared;
         const creation = { deployment, ...prepared.value, requestId, offerResults, deadline };
         const succession = await successionOf(this.#ports, spec, lookedUp);
@@ -310,20 +308,15 @@ export class DeploymentRequests implements DeploymentsApi {
     if (!sealed.ok) return sealed;
     const spec = await withNodeCount(this.#ports, declared);
     const found = await this.inspect(spec);
-    const exposed = withAdmittedExposure(
-      spec,
-      found.ok ? found.value.spec : undefined,
-      this.#ports.discovery,
-    );
+    const view = found.ok ? found.value : undefined;
+    const exposed = withAdmittedExposure(spec, view?.spec, this.#ports.discovery);
     if (!exposed.ok) return exposed;
-    const stored = withStoredReach(this.#ports.discovery, sealed.value, found.ok ? found.value : undefined);
+    const stored = withStoredReach(this.#ports.discovery, sealed.value, view);
     const problem =
       this.#acceptanceProblem(spec) ??
       unlistedPortProblem(stored) ??
-      (found.ok ? await predictOpeningProblem(this.#ports.clock, this, stored, found.value) : undefined) ??
-      (found.ok || found.error.code === "not-found"
-        ? splitProblem(spec, found.ok ? found.value : undefined)
-        : undefined) ??
+      (view && (await predictOpeningProblem(this.#ports.clock, this, stored, view))) ??
+      (found.ok || found.error.code === "not-found" ? splitProblem(spec, view) : undefined) ??
       (await this.#admission.check(spec, caller)) ??
       (await placementProblem(this.#ports, spec, found));
     return problem === undefined ? ok({}) : refused(problem);

@@ -4,15 +4,11 @@
  */
 import type { DeploymentsApi } from "../../../api/deployments.ts";
 import type { UserChange } from "../../../core/cohort/log/commands.ts";
-import type { CohortState } from "../../../core/cohort/state.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { isEligible } from "../../../model/fleet/member-filter.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
-import { restrictionProblem } from "../../../model/fleet/protocol.ts";
 import type { GroupId } from "../../../model/ids.ts";
-import { addsRestriction, hasRestriction } from "../../../model/ingress/restrictions.ts";
 import { ingressKey } from "../../../model/ingress/status.ts";
-import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import { ignoreRefusal, type Problem } from "../../../model/problems/problem.ts";
 import { shortList } from "../../../model/short-list.ts";
@@ -39,19 +35,6 @@ interface Deployments extends Pick<DeploymentsApi, "inspect"> {
 
 const unnamed = ["some machines"];
 const retryMs = { first: 5_000, last: 60_000 } as const;
-
-/** Flags a declaration that adds a restriction, or may keep an unconfirmed one. Runs on the leader. */
-export function withConfirmationFlag(
-  discovery: Discovery,
-  state: CohortState | undefined,
-  change: UserChange,
-): Outcome<UserChange, Problem> {
-  if (change.kind !== "declare") return ok(change);
-  const isPending = state?.unconfirmedIndex !== undefined && hasRestriction(change.spec);
-  if (!isPending && !addsRestriction(state?.spec, change.spec)) return ok(change);
-  const behind = discovery.behind(7);
-  return behind.length > 0 ? refused(restrictionProblem(behind)) : ok({ ...change, isUnconfirmed: true });
-}
 
 export class IngressConfirmation {
   readonly #ports: IngressConfirmationPorts;

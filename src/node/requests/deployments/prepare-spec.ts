@@ -17,7 +17,9 @@ import type { WithDeadline } from "../../cohorts/routing/write-deadline.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { withStoredReach } from "./stored-reach.ts";
 import { unlistedPortProblem } from "../../../model/network/endpoint-access.ts";
-import { restrictionProblem } from "../../../model/fleet/protocol.ts";
+import { behindProblem } from "../../../model/fleet/protocol.ts";
+import { withHosts } from "../../../model/ingress/claims.ts";
+import { ingressKey } from "../../../model/ingress/status.ts";
 import { addsRestriction } from "../../../model/ingress/restrictions.ts";
 import { withAdmittedExposure } from "./spec-acceptance.ts";
 
@@ -26,13 +28,13 @@ type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kin
 /**
  * Checks permissions and volumes, seals secret files, converts volumes that become shared, and pins images.
  *
- * `current` is `absent` for a new deployment. It is `unread` for a create-only request to an existing cohort,
+ * `current` is `absent` or `deleted` for a new deployment. It is `unread` for a create-only request to an existing cohort,
  * which cannot change the deployment and therefore must not convert its volumes.
  */
 export async function prepareSpec(
   ports: SharedDataPorts & TagsPorts & { readonly seal: FileSeal; readonly discovery: Discovery },
   declared: DeploymentSpec,
-  current: CurrentDeployment | "absent" | "unread",
+  current: CurrentDeployment | "absent" | "deleted" | "unread",
   options: WithDeadline<DeclareOptions>,
 ): Promise<Outcome<PreparedSpec, Problem>> {
   const held = typeof current === "string" ? undefined : current;
@@ -42,9 +44,14 @@ export async function prepareSpec(
   if (denial !== undefined) return refused(denial);
   const split = current === "unread" ? undefined : splitProblem(declared, held);
   if (split !== undefined) return refused(split);
-  // A leader with protocol 6 would skip the confirmation.
-  const behind = ports.discovery.behind(7);
-  if (behind.length > 0 && addsRestriction(held?.spec, declared)) return refused(restrictionProblem(behind));
+  // A silent ingress may still have a deleted deployment's open route, and slots keep their addresses.
+  const isAdding = addsRestriction(current === "deleted" ? withHosts(declared, []) : held?.spec, declared);
+  const behind = isAdding ? ports.discovery.behind(7) : [];
+  const addOns = behind.length > 0 ? await ports.deploymentsIn(ingressKey.namespace) : [];
+  if (addOns.some(({ name }) => name === ingressKey.name)) {
+    const message = `nothing was changed: a new restriction of a host needs a confirmation, which the earlier release on ${behind.join(", ")} cannot give`;
+    return refused({ ...behindProblem(behind), message });
+  }
   const seal = reusingCiphertexts(ports.seal, declared, held);
   const sealed = sealedSpec(declared, omitsContent(declared) ? held?.spec : undefined, seal, options);
   if (!sealed.ok) return sealed;
@@ -65,8 +72,9 @@ export async function prepareSpec(
     if (problem !== undefined) return refused(problem);
   }
   const pins =
-    current === "absent"
+    current === "absent" || current === "deleted"
       ? firstPins(spec, await withLoadedPins(ports, spec, options))
       : await nextPins(ports, spec, held, options);
-  return ok({ spec, templateHash: templateHashOf(spec.template), ...pins, ...orderOf(options) });
+  const flag = isAdding && behind.length === 0 && ({ isUnconfirmed: true } as const);
+  return ok({ spec, templateHash: templateHashOf(spec.template), ...pins, ...orderOf(options), ...flag });
 }

@@ -27,11 +27,10 @@ export async function restoreDeployment(
   const { record } = await lookUp(ports, deploymentIdOf(saved.spec.namespace, saved.spec.name));
   if (record !== undefined && record.epoch > saved.epoch) return undefined;
   const problem = await registerSavedData(ports, saved);
+  if (problem !== undefined) return refused(problem);
   // The fleet may have restricted the deployment's hosts after the backup.
   const spec = withRestrictionsOf(saved.spec, record?.declaration?.spec ?? saved.spec);
-  return problem === undefined
-    ? bootstrapCohort(ports, restoreRequestOf({ ...saved, spec }))
-    : refused(problem);
+  return bootstrapCohort(ports, restoreRequestOf({ ...saved, spec }));
 }
 
 function restoreRequestOf(saved: SavedDeployment): Parameters<typeof bootstrapCohort>[1] {

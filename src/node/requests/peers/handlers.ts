@@ -27,7 +27,6 @@ import { LateHandover } from "../../promises/late-handover.ts";
 import { waitForSecondCopy } from "../../cohorts/raft/second-copy.ts";
 import { followHistory } from "../../cohorts/history/history-stream.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
-import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { WitnessList } from "../../fleet/witnesses/witness-list.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { CohortMember } from "../../cohorts/cohort-member.ts";
@@ -46,13 +45,11 @@ import { localCopies } from "../../cohorts/copy-survey.ts";
 import { storedHistoryOf } from "../../../core/cohort/log/history-chain.ts";
 import { confirmationMaxMs } from "../../cohorts/leader/confirmations.ts";
 import { mayBeApplied, type Deadline } from "../../peers/deadlines.ts";
-import { withConfirmationFlag } from "../deployments/ingress-confirmation.ts";
 import { promiseViewsSchema } from "../../../wire/views/deployments.ts";
 
 export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly peers: Peers;
   readonly turn: Turn;
-  readonly discovery: Discovery;
   readonly promiseTable: PromiseTableDriver;
   readonly cohortMembers: CohortMembers;
   readonly directory: Pick<Directory, "held">;
@@ -202,9 +199,7 @@ function installCohortHandlers(ports: HandlerPorts): void {
     if (member === undefined || member.standing.kind === "yielding")
       return { kind: "unknown-group" } as const;
     if (!member.isLeader) return relayed(ports, member, request, deadline);
-    const flagged = withConfirmationFlag(ports.discovery, member.state, change);
-    if (!flagged.ok) return { kind: "problem", problem: flagged.error } as const;
-    const outcome = await turn.unlessStoreFails(() => member.change(requestId, flagged.value, by, deadline));
+    const outcome = await turn.unlessStoreFails(() => member.change(requestId, change, by, deadline));
     // A deleted cohort records no conflict. The other lineage keeps its spec, and decides when it sees the tombstone.
     if (change.kind === "met" && change.declared?.isDeleted === false && member.state?.status !== "active")
       return {
