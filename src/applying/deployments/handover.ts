@@ -156,23 +156,15 @@ async function missingImages(
   const refusals: Error[] = [];
   for (const spec of [...successors, ...last]) {
     const tags = tagsToResolve(spec.template, false).filter((tag) => !known.has(tag));
-    for (const { image, digest, isLoaded, message = "its registry does not respond" } of tags.length === 0
-      ? []
-      : await client.tags(tags)) {
-      if (
-        digest !== undefined ||
-        isLoaded === true ||
-        (await client.image(image).then(
-          () => true,
-          () => false,
-        ))
-      )
+    const resolved = tags.length === 0 ? [] : await client.tags(tags);
+    for (const { image, digest, message = "its registry does not respond" } of resolved) {
+      if (digest !== undefined || (await client.imagePorts(image, spec.namespace).catch(() => false)))
         continue;
       refusals.push(
         new ProblemError({
           code: "not-found",
           message: `${deploymentName(spec)} did not replace ${staying}: the image ${image} was not found: ${message}`,
-          next: `correct the image name; if the image exists only on the nodes, first delete ${staying} with muster delete`,
+          next: `correct the image name, or load the image with -n ${spec.namespace}; if the image exists only on the nodes, first delete ${staying} with muster delete`,
         }),
       );
     }

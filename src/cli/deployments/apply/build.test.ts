@@ -67,6 +67,17 @@ test("a namespace's first deployment gets neither the build nor the load of anot
   expect((await muster("image ls --loaded")).out).toMatch(/^app:1 .* amd64 +\* +n1$/m);
 });
 
+test("a deployment is not deleted for a successor whose image only another namespace has", async () => {
+  const apply = (service: string) =>
+    node.muster("apply -f - --prune", `name: shop\nservices: {${service}, ports: ["8080:80"]}}`);
+  await apply("old: {image: web");
+  await muster("image load - --name app:1", "loaded");
+  node.world.registry.isReachable = false;
+  expect((await apply('new: {image: "app:1"')).errors).toContain("shop/new did not replace shop/old");
+  await muster("image load - -n shop --name app:1", "loaded");
+  expect(await apply('new: {image: "app:1"')).toMatchObject({ code: 0 });
+});
+
 test("an editor sees no image of another namespace, even under a tag of its own", async () => {
   await buildsAfter("apply --build -n shop", "released");
   await buildsAfter("apply --build -n staging", "untested");
