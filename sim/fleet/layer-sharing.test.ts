@@ -30,7 +30,7 @@ class Machine implements PartialBlob, LocalBlobs {
   readonly digest = `sha256:${"0".repeat(64)}`;
   readonly size: number;
   registry = "registry.example";
-  readonly repository = "registry.example/app";
+  readonly scopes = ["registry.example/app"];
   received = 0;
   msPerChunk = peerMsPerChunk;
   chunksSent = 0;

@@ -38,12 +38,10 @@ export interface ImageUse {
 export interface PeerSource {
   readonly nodes: readonly NodeId[];
   readonly isTagged: boolean;
-  /** The nodes have pulled the image from a registry. Only the namespace of `access` may run a private image. */
-  readonly pulled?: {
-    readonly isPrivate: boolean;
-    /** The digests of the manifests that the nodes offer. Undefined if a node with protocol 6 offers the image. */
-    readonly manifests?: readonly string[];
-  };
+  /** The namespaces that may use the copy. By default all may use a pulled image, and none a loaded one. */
+  readonly namespaces?: readonly string[] | undefined;
+  /** The nodes have pulled the image from a registry, and offer these manifests. Protocol 6 names none. */
+  readonly pulled?: { readonly manifests?: readonly string[] };
 }
 
 /** Returns the namespaces for which the fleet has loaded `NAME@DIGEST`, or undefined if it has no such load. */
@@ -102,7 +100,7 @@ export interface ImageStore {
    * then, no image counts as in use.
    */
   protect(inUse: () => ImageUse): void;
-  /** Registers the callback that adds to the images' `namespaces`. A copy of a loaded image has no others. */
+  /** Registers the callback that adds to the images' `namespaces`. */
   grantLoads(loadedFor: LoadedFor): void;
   /**
    * While the callback returns true, device nodes in newly unpacked layers are replaced with empty files,
@@ -133,7 +131,7 @@ export interface BlobRange {
   readonly digest: string;
   readonly offset: number;
   readonly length: number;
-  /** Set for a pull from a registry: the blob must be from one of these repositories, or public for `*`. */
+  /** Set for a pull from a registry: the blob must be of one of these repositories or namespaces, or public for `*`. */
   readonly scopes?: readonly string[];
 }
 
@@ -143,8 +141,8 @@ export interface PartialBlob {
   readonly size: number;
   /** The registry in the image's reference. */
   readonly registry: string;
-  /** `REGISTRY/REPOSITORY`. */
-  readonly repository: string;
+  /** See `BlobRange.scopes`. */
+  readonly scopes: readonly string[];
   readonly received: number;
   append(chunk: Uint8Array): Promise<void>;
   /** Completes the blob. If the appended bytes have another digest, discards them and returns false. */

@@ -124,10 +124,32 @@ describe.skipIf(isSkipped)("a stored image of one namespace", () => {
     expect(downloads(server, layer)).toBe(1);
   });
 
+  test("needs one download for two repositories that one namespace pulls at the same time", async () => {
+    const [node, both] = [await startNode(), [serve(image), serve(image)]];
+    await Promise.all(both.map((server) => pull(node, server, "shop", true)));
+    expect(both.map((server) => downloads(server, layer)).toSorted()).toEqual([0, 1]);
+  });
+
+  test("keeps the blobs of an unfinished pull through a restart, for its own namespace only", async () => {
+    const node = await startNode();
+    await outcomeOf(pull(node, serve(image, [layer]), "shop", true));
+    const [restarted, server] = [{ store: node.reopen() }, serve(image, [config])];
+    expect(await outcomeOf(pull(restarted, server, "other"))).toContain("there is no image");
+    expect(await outcomeOf(pull(restarted, server, "shop", true))).toBe("pulled");
+  });
+
+  test("has its namespaces in a copy, also without the fleet's record", async () => {
+    const [holder, node] = [await startNode(), await startNode()];
+    await load(holder);
+    const from = { nodes: [nodeId(0)], isTagged: true, namespaces: ["shop"] };
+    await node.store.ensure("app:1", { signal, digest: image.digest, from });
+    expect(await node.reopen().find("app:1")).toMatchObject({ namespaces: ["shop"] });
+  });
+
   test("is not copied in place of the manifest that its holder has offered", async () => {
     const [holder, node] = [await startNode(), await startNode()];
     await load(holder);
-    const pulled = { isPrivate: false, manifests: [digestOf("offered")] };
+    const pulled = { manifests: [digestOf("offered")] };
     const from = { nodes: [nodeId(0)], isTagged: false, pulled };
     const copying = node.store.ensure("own:1", { signal, digest: image.digest, from });
     expect([await outcomeOf(copying), await node.store.list()]).toEqual([
@@ -147,6 +169,12 @@ describe.skipIf(isSkipped)("a large layer on another node", () => {
     expect(await outcomeOf(pull(node, serve(image, [layer]), "other"))).toContain("there is no image");
     await pull(node, server, "shop", true);
     expect(downloads(server, layer)).toBe(1);
+  });
+
+  test("goes to another repository of the same namespace", async () => {
+    const [holder, node] = [await startNode(), await startNode()];
+    await pull(holder, serve(image), "shop", true);
+    expect(await outcomeOf(pull(node, serve(image, [layer]), "shop", true))).toBe("pulled");
   });
 
   test("is not opened by a public download of its digest that is still running there", async () => {

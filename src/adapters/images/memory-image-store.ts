@@ -148,7 +148,10 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     if (digest !== undefined && options.from !== undefined) {
       const source = known ?? (await this.#fromPeers(reference, digest, options.from.nodes));
       const isNewLoad = known === undefined && options.from.pulled === undefined;
-      const copy = { ...imageOf(source, reference), ...(isNewLoad && { namespaces: [] }) };
+      const copy = {
+        ...imageOf(source, reference),
+        ...(isNewLoad && { namespaces: options.from.namespaces ?? [] }),
+      };
       if (options.from.pulled !== undefined) await this.#requirePlatform(copy, options.signal);
       if (options.from.isTagged) {
         this.#images.delete(wanted);

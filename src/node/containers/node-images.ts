@@ -163,13 +163,14 @@ export class NodeImages implements ImagesApi {
   }
 
   async *load(path: string, options: LoadOptions): AsyncGenerator<ImageEvent> {
-    const { name, local = false, build = false, namespace = namespaceDefault } = options;
-    if (build && options.namespace === undefined && this.#loaded?.recordsNamespaces === true)
+    const { name, local = false, build = false, namespace = build ? undefined : namespaceDefault } = options;
+    if (namespace === undefined && this.#loaded?.recordsNamespaces === true)
       throw new ProblemError({
         code: "invalid-request",
         message: "a build belongs to its project's namespace, and the request names none",
         next: "upgrade the CLI that sent the build",
       });
+    const terms = { local, build, ...omitUndefined({ namespace }) };
     yield* withProgress(this.#clock, async (signal, report) => {
       const results: ImageResult[] = [];
       let latest: PullProgress = { bytes: 0, bytesTotal: 0, layersDone: 0, layersTotal: 0 };
@@ -180,22 +181,18 @@ export class NodeImages implements ImagesApi {
         forwarding &&
         (async (image: ForeignImage) => {
           onCopying([]);
-          results.push(await forwarding.forward(image, { build, namespace }, signal));
+          results.push(await forwarding.forward(image, terms, signal));
         });
       const omittedFrom = this.#sharing?.holders(path, this.#loaded?.resolver.likelyHolders(name) ?? []);
       const images = await this.#images.load(path, {
         signal,
-        namespaces: build && !local ? [] : [namespace],
+        namespaces: namespace === undefined ? [] : [namespace],
         onProgress,
         ...omitUndefined({ name, onForeign, omittedFrom }),
       });
       this.#recordAdded(images);
       for (const image of images) {
-        const distribution = await this.#loaded?.publish(
-          image,
-          { local, build, namespace, onCopying },
-          signal,
-        );
+        const distribution = await this.#loaded?.publish(image, { ...terms, onCopying }, signal);
         results.push({ image, ...omitUndefined({ distribution }) });
       }
       return results;

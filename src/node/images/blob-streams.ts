@@ -27,7 +27,7 @@ export class BlobStreams {
     this.#ports = ports;
   }
 
-  /** Without `isOpen`, a pull gets only the blobs of its own repository. */
+  /** Without `isOpen`, a pull gets only the blobs of its own repository and namespace. */
   serve(blobs: LocalBlobs, isOpen: boolean): void {
     const { peers, clock } = this.#ports;
     const send = async (header: Uint8Array, stream: Duplex): Promise<void> => {

@@ -9,7 +9,6 @@ import {
   type Source,
 } from "../../core/tracker/machine.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { allNamespaces } from "../../model/images/pull-access.ts";
 import { pause } from "../../ports/clock.ts";
 import type { PartialBlob } from "../../ports/image-store.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -126,7 +125,7 @@ export class LayerDownload {
   }
 
   async #readPiece(node: NodeId): Promise<void> {
-    const { digest, size, repository, received: offset } = this.#blob;
+    const { digest, size, scopes, received: offset } = this.#blob;
     const end = pieceEnd(offset, size);
     const failures = this.#failures.get(node) ?? 0;
     const silenceMs = (this.#timeoutMs / 2) * 2 ** failures;
@@ -134,7 +133,7 @@ export class LayerDownload {
     const wasSlow = this.#slow.delete(node);
     let startedAt = clock.now();
     try {
-      const range = { digest, offset, length: end - offset, scopes: [repository, allNamespaces] };
+      const range = { digest, offset, length: end - offset, scopes };
       for await (const chunk of this.#ports.streams.read(node, range, silenceMs, this.#signal)) {
         this.#senders.add(node);
         const waitedMs = clock.now() - startedAt;

@@ -152,25 +152,27 @@ export class PeerImages {
     const { rows } = await discovery
       .query(methods.findPulledImage, query, { limit: findBatch })
       .catch(() => ({ rows: [] }));
-    return sourceOf(rows.map(({ member, response }) => ({ node: member.id, ...response })));
+    const responses = rows.map(({ member, response }) => ({ node: member.id, ...response }));
+    return sourceOf(responses, query);
   }
 
   async #ask(query: Query, all: readonly NodeId[]): Promise<PeerSource | undefined> {
     const { peers } = this.#ports;
     const nodes = all.filter((node) => node !== peers.self);
     const calls = peers.callEach(nodes, methods.findPulledImage, query, findTimeoutMs);
-    const responses = await Promise.all(calls.map((call) => call.catch(() => undefined)));
-    return sourceOf(nodes.map((node, at) => ({ node, ...responses[at] })));
+    const responses = nodes.map(async (node, at) => ({ node, ...(await calls[at]?.catch(() => undefined)) }));
+    return sourceOf(await Promise.all(responses), query);
   }
 }
 
 function sourceOf(
   responses: readonly { readonly node: NodeId; readonly isPrivate?: boolean; readonly manifest?: string }[],
+  { namespace }: Query,
 ): PeerSource | undefined {
   const holders = responses.filter(({ isPrivate }) => isPrivate !== undefined);
   if (holders.length === 0) return undefined;
   const manifests = holders.flatMap(({ manifest }) => manifest ?? []);
-  const isPrivate = holders.some((holder) => holder.isPrivate);
-  const pulled = { isPrivate, ...(manifests.length === holders.length && { manifests }) };
-  return { nodes: holders.map(({ node }) => node), isTagged: false, pulled };
+  const namespaces = holders.some(({ isPrivate }) => isPrivate) ? [namespace] : undefined;
+  const pulled = manifests.length === holders.length ? { manifests } : {};
+  return { nodes: holders.map(({ node }) => node), isTagged: false, namespaces, pulled };
 }

@@ -63,10 +63,8 @@ export interface PullRequest {
   readonly reference: ImageReference;
   readonly source: ImageFiles;
   readonly origin: ImageRecord["origin"];
-  /** The namespace that pulls from a registry. */
-  readonly namespace?: string | undefined;
-  /** The source is an operator's archive or a member's image, so the pull may reuse any stored content. */
-  readonly isTrusted?: true;
+  /** The scopes whose stored content the pull may reuse: `any` for an operator's archive or a member's image. */
+  readonly scopes: readonly string[] | "any";
   /** A digest to pull instead of the reference's tag or digest. */
   readonly digest?: string;
   /** See `ImageStore.ensure`. */
@@ -76,7 +74,7 @@ export interface PullRequest {
   readonly commit: (record: ImageRecord) => Promise<void>;
 }
 
-type Origin = Pick<PullRequest, "reference" | "source" | "namespace" | "isTrusted">;
+type Origin = Pick<PullRequest, "reference" | "source" | "scopes">;
 type Hold = (names: Iterable<string>) => void;
 
 interface Resolved {
@@ -144,7 +142,7 @@ export class ImagePull {
     digest: string,
     signal: AbortSignal,
   ): Promise<ParsedConfig> {
-    const request = { reference, source };
+    const request = { reference, source, scopes: scopesOf(reference) };
     const releases: (() => void)[] = [];
     const hold: Hold = (names) => void releases.push(this.#ports.holds.hold(names));
     try {
@@ -369,40 +367,33 @@ export class ImagePull {
     const { descriptor } = layer;
     await this.#downloads.run(() => this.#fetch(request, descriptor, (bytes) => progress.add(bytes), signal));
     const mayUse = (name: string): boolean =>
-      request.isTrusted ?? access.mayUseLayer(name, scopesOf(request));
-    const name = await layers.unpack(
-      layer,
-      { path: blobs.path(descriptor.digest), mayUse },
-      lowerNames,
-      signal,
-    );
+      request.scopes === "any" || access.mayUseLayer(name, request.scopes);
+    const blob = { path: blobs.path(descriptor.digest), mayUse };
+    const name = await layers.unpack(layer, blob, lowerNames, signal);
     progress.layerDone();
     return name;
   }
 
   /** Downloads a blob unless the pull may reuse a stored copy. Concurrent calls for one blob download it once. */
   #fetch(
-    request: Origin,
+    { reference, source, scopes }: Origin,
     descriptor: Descriptor,
     onBytes: (bytes: number) => void,
     signal: AbortSignal,
   ): Promise<void> {
     const { blobs, access } = this.#ports;
-    const { reference, source, isTrusted } = request;
     const { digest } = descriptor;
-    const scopes = isTrusted ? [] : [repositoryName(reference), ...(reference.login ? [] : [allNamespaces])];
+    // A download with a deployment's login is not public.
+    const granted = scopes === "any" ? [] : scopes.filter((one) => !reference.login || one !== allNamespaces);
     const download = async (path: string): Promise<void> => {
       await source.blob(reference, descriptor, path, { signal, onBytes });
-      access.addReceived(digest, scopes);
+      await access.addReceived(digest, granted);
     };
     return this.#blobLock.run(digest, async () => {
       signal.throwIfAborted();
-      if (
-        (await blobs.has(descriptor)) &&
-        (isTrusted ?? (await access.mayUseBlob(digest, scopesOf(request))))
-      )
+      if ((await blobs.has(descriptor)) && (scopes === "any" || (await access.mayUseBlob(digest, scopes))))
         return onBytes(descriptor.size);
-      await blobs.add(digest, download, scopes);
+      await blobs.add(digest, download, granted);
     });
   }
 
@@ -427,7 +418,7 @@ export class ImagePull {
 }
 
 /** Returns the scopes of a pull (blob-access.ts). The registry has sent the manifest, so it grants the repository. */
-function scopesOf({ reference, namespace = allNamespaces }: Origin): readonly string[] {
+export function scopesOf(reference: ImageReference, namespace = allNamespaces): readonly string[] {
   return [repositoryName(reference), namespace, allNamespaces];
 }
 

@@ -45,7 +45,7 @@ import { Holds } from "./holds.ts";
 import { isComplete, readDetails } from "./image-details.ts";
 import { OciImageExchange } from "./archives/image-exchange.ts";
 import { ImageIndex, type ImageRecord } from "./image-index.ts";
-import { ImagePull } from "./image-pull.ts";
+import { ImagePull, scopesOf } from "./image-pull.ts";
 import { ImageSweep, inUse, nameOf, notHere } from "./image-sweep.ts";
 import { LayerStore, sweepStaging, visibleLayers } from "./layers/layer-store.ts";
 import type { Platform } from "./manifest.ts";
@@ -116,12 +116,6 @@ export const ociImageStoreDefaults = {
 const summariesKept = 256;
 
 type EnsureOptions = Parameters<ImageStore["ensure"]>[1];
-interface PullTerms {
-  readonly digest: string | undefined;
-  /** The only namespace that gets access to a private image. */
-  readonly namespace: string | undefined;
-  readonly isStandby: boolean | undefined;
-}
 
 type Pull = SharedTask<ImageRecord, PullProgress>;
 
@@ -129,6 +123,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
   readonly #options: OciImageStoreOptions;
   readonly #index: ImageIndex;
   readonly #blobs: BlobStore;
+  readonly #access: BlobAccess;
   readonly #layers: LayerStore;
   readonly #puller: ImagePull;
   readonly #registries: RegistryProcess;
@@ -161,7 +156,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
     const disk = new DiskSpace(root, options, ports.dropLogs);
     this.#index = new ImageIndex(ports, join(root, "index.json"));
     this.#blobs = new BlobStore(join(root, "blobs"), staging);
-    const access = new BlobAccess(this.#index, this.#blobs);
+    const access = (this.#access = new BlobAccess(this.#index, this.#blobs, join(root, "received")));
     this.#served = new ServedBlobs(this.#blobs, holds, access);
     this.#layers = new LayerStore({
       directory: join(root, "layers"),
@@ -235,34 +230,18 @@ export class OciImageStore implements ImageStore, ImageExchange {
     if (policy === "never" && from === undefined) throw notHere(reference);
     const logins = loginsFor(access, named);
     const own = access !== undefined && logins.length > 0 ? { ...access, logins } : undefined;
-    const namespace = from?.pulled?.isPrivate === true ? (access?.namespace ?? "") : undefined;
-    const key = JSON.stringify([
-      formatReference(parsed),
-      from && (tag?.version ?? ""),
-      own,
-      namespace,
-      isStandby,
-    ]);
+    const copy = from && [tag?.version, from.namespaces];
+    const key = JSON.stringify([formatReference(parsed), copy, own, isStandby]);
     let pull = this.#pulls.get(key);
     if (pull === undefined || pull.isAbandoned) {
       const started: Pull = new SharedTask(async (signal, report) => {
         try {
           if (from === undefined)
             return await tryLogins(logins, (login) =>
-              this.#pull(
-                { ...named, login },
-                { digest, isStandby, namespace: access?.namespace },
-                signal,
-                report,
-              ),
+              this.#pull({ ...named, login }, options, signal, report),
             );
-          return await this.#copy(
-            tag ?? { ...parsed, written: named.written },
-            { digest: parsed.version, isStandby, namespace },
-            from,
-            signal,
-            report,
-          );
+          const target = tag ?? { ...parsed, written: named.written };
+          return await this.#copy(target, { digest: parsed.version, isStandby }, from, signal, report);
         } finally {
           if (this.#pulls.get(key) === started) this.#pulls.delete(key);
         }
@@ -379,19 +358,28 @@ export class OciImageStore implements ImageStore, ImageExchange {
 
   async #pull(
     reference: ImageReference,
-    { digest, ...terms }: PullTerms,
+    { digest, access, isStandby }: EnsureOptions,
     signal: AbortSignal,
     report: (progress: PullProgress) => void,
   ): Promise<ImageRecord> {
-    const owner = reference.login && terms.namespace;
-    const commit = (record: ImageRecord) => this.#index.put(privateTo(owner, record));
+    const owner = reference.login && access?.namespace;
+    const commit = (record: ImageRecord) =>
+      this.#index.put(owner === undefined ? record : { ...record, namespaces: [owner] });
+    const scopes = scopesOf(reference, access?.namespace);
     return this.#registries.during(async (source) => {
-      const files = withPeers(source, this.#peers);
-      const request = { ...terms, reference, source: files, origin: "registry", report, commit } as const;
+      const files = withPeers(source, this.#peers, scopes);
+      const request = {
+        reference,
+        source: files,
+        origin: "registry",
+        scopes,
+        isStandby,
+        report,
+        commit,
+      } as const;
       if (digest !== undefined) {
         const isTagged =
-          terms.isStandby !== true &&
-          (await source.digestOf(reference, signal).catch(unlessNotFound)) === digest;
+          isStandby !== true && (await source.digestOf(reference, signal).catch(unlessNotFound)) === digest;
         if (isTagged) return this.#puller.pull({ ...request, digest }, signal);
         const nameless = { ...reference, version: digest, isDigest: true };
         const replaced = (record: ImageRecord) => commit({ ...record, isReplaced: true });
@@ -408,8 +396,8 @@ export class OciImageStore implements ImageStore, ImageExchange {
 
   async #copy(
     reference: ImageReference,
-    { digest, namespace, isStandby }: PullTerms & { readonly digest: string },
-    { nodes, pulled }: PeerSource,
+    terms: { readonly digest: string; readonly isStandby: boolean | undefined },
+    { nodes, pulled, namespaces }: PeerSource,
     signal: AbortSignal,
     report: (progress: PullProgress) => void,
   ): Promise<ImageRecord> {
@@ -418,13 +406,10 @@ export class OciImageStore implements ImageStore, ImageExchange {
     const commit = async (record: ImageRecord): Promise<void> => {
       // An index can list any manifest for this node's platform, including one of another namespace.
       if (pulled?.manifests?.includes(record.digest) === false) throw notHere(reference.written);
-      await this.#index.put(privateTo(namespace, { ...record, isReplaced: reference.isDigest }));
+      await this.#index.put({ ...record, namespaces: namespaces?.slice(), isReplaced: reference.isDigest });
     };
     const origin = pulled === undefined ? "node" : "registry";
-    return this.#puller.pull(
-      { reference, digest, source, origin, isTrusted: true, isStandby, report, commit },
-      signal,
-    );
+    return this.#puller.pull({ ...terms, reference, source, origin, scopes: "any", report, commit }, signal);
   }
 
   async #record(reference: string): Promise<ImageRecord> {
@@ -511,6 +496,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
     await chmod(root, 0o700);
     await sweepStaging(join(root, "staging"));
     await this.#blobs.open();
+    await this.#access.open();
     await this.#layers.open();
     await this.#index.open((name) => this.#layers.has(name));
   }
@@ -551,10 +537,6 @@ async function tryLogins<T>(
     }
   }
   throw refusal;
-}
-
-function privateTo(namespace: string | undefined, record: ImageRecord): ImageRecord {
-  return namespace === undefined ? record : { ...record, namespaces: [namespace] };
 }
 
 function negated(is: (record: ImageRecord) => boolean): (record: ImageRecord) => boolean {

@@ -10,7 +10,6 @@ import { BlobWriter, writeBlob } from "./blob-file.ts";
 import { digestMismatch, sha256 } from "./digest.ts";
 import type { BlobSink, ImageFiles, TransferOptions } from "./image-source.ts";
 import { type Descriptor, manifestBytesMax } from "./manifest.ts";
-import { repositoryName, type ImageReference } from "./reference.ts";
 
 /** Returns a source that reads everything from `holders`. Manifests must be requested by digest. */
 export function fromHolders(holders: BlobHolders): ImageFiles {
@@ -52,7 +51,11 @@ export async function copyBlob(
 }
 
 /** Returns a source whose blobs may come from other nodes. Manifests always come from `registry`. */
-export function withPeers(registry: ImageFiles, peers: BlobPeers | undefined): ImageFiles {
+export function withPeers(
+  registry: ImageFiles,
+  peers: BlobPeers | undefined,
+  scopes: readonly string[],
+): ImageFiles {
   if (peers === undefined) return registry;
   return {
     manifest: (reference, version, signal) => registry.manifest(reference, version, signal),
@@ -72,11 +75,9 @@ export function withPeers(registry: ImageFiles, peers: BlobPeers | undefined): I
         }
       };
       const file = await open(path, "r+");
+      const blob = { ...descriptor, registry: reference.registry, scopes };
       try {
-        await peers.download(
-          new PartialFile({ file, download, sample, onBytes }, descriptor, reference),
-          signal,
-        );
+        await peers.download(new PartialFile({ file, download, sample, onBytes }, blob), signal);
       } finally {
         await file.close();
       }
@@ -98,17 +99,17 @@ class PartialFile implements PartialBlob {
   readonly digest: string;
   readonly size: number;
   readonly registry: string;
-  readonly repository: string;
+  readonly scopes: readonly string[];
   received = 0;
   readonly #ports: PartialFilePorts;
   readonly #writer: BlobWriter;
 
-  constructor(ports: PartialFilePorts, { digest, size }: Descriptor, reference: ImageReference) {
+  constructor(ports: PartialFilePorts, blob: Pick<PartialBlob, "digest" | "size" | "registry" | "scopes">) {
     this.#ports = ports;
-    this.digest = digest;
-    this.size = size;
-    this.registry = reference.registry;
-    this.repository = repositoryName(reference);
+    this.digest = blob.digest;
+    this.size = blob.size;
+    this.registry = blob.registry;
+    this.scopes = blob.scopes;
     this.#writer = new BlobWriter(ports.file, (bytes) => this.#count(bytes));
   }
 

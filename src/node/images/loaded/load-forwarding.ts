@@ -45,21 +45,19 @@ export class LoadForwarding {
   constructor(ports: LoadForwardingPorts) {
     this.#ports = ports;
     const { peers, clock } = ports;
-    peers.handle(
-      methods.forwardLoadedImage,
-      (from, { reference, digest, startedMs, isBuild = false, ...owner }) => {
-        const key = [from, reference, digest, startedMs, owner.namespace].join();
-        let loading = this.#incoming.get(key);
-        if (loading === undefined) {
-          loading = this.#load(from, reference, digest, { build: isBuild, ...owner });
-          this.#incoming.set(key, loading);
-          void loading
-            .then(() => pause(clock, callTimeoutMs, this.#closing.signal))
-            .then(() => this.#incoming.delete(key));
-        }
-        return Promise.race([loading, pause(clock, longPollMs).then(() => ({}))]);
-      },
-    );
+    peers.handle(methods.forwardLoadedImage, (from, request) => {
+      const { reference, digest, startedMs, isBuild = false, ...owner } = request;
+      const key = [from, reference, digest, startedMs, owner.namespace].join();
+      let loading = this.#incoming.get(key);
+      if (loading === undefined) {
+        loading = this.#load(from, reference, digest, { build: isBuild, ...owner });
+        this.#incoming.set(key, loading);
+        void loading
+          .then(() => pause(clock, callTimeoutMs, this.#closing.signal))
+          .then(() => this.#incoming.delete(key));
+      }
+      return Promise.race([loading, pause(clock, longPollMs).then(() => ({}))]);
+    });
   }
 
   close(): void {
@@ -107,13 +105,8 @@ export class LoadForwarding {
     signal: AbortSignal,
   ): Promise<Result> {
     const { peers, clock } = this.#ports;
-    const request = {
-      reference,
-      digest,
-      isBuild,
-      startedMs: Math.floor(clock.wallMs()),
-      ...(namespace && { namespace }),
-    };
+    const startedMs = Math.floor(clock.wallMs());
+    const request = { reference, digest, isBuild, startedMs, ...(namespace && { namespace }) };
     for (;;) {
       signal.throwIfAborted();
       const result = await peers
@@ -125,15 +118,16 @@ export class LoadForwarding {
 
   async #load(sender: NodeId, reference: string, digest: string, options: LoadOptions): Promise<Result> {
     const { images, publish } = this.#ports;
-    const { signal } = this.#closing;
+    const [{ signal }, { namespace }] = [this.#closing, options];
     const refusal = this.#ports.refusal(reference);
     if (refusal !== undefined) return { failure: `its policy ${refusal}` };
     try {
-      const image = await images.ensure(reference, {
-        signal,
-        digest,
-        from: { nodes: [sender], isTagged: true },
-      });
+      const from = {
+        nodes: [sender],
+        isTagged: true,
+        namespaces: namespace === undefined ? [] : [namespace],
+      };
+      const image = await images.ensure(reference, { signal, digest, from });
       return { loaded: { image, distribution: await publish(image, options, signal) } };
     } catch (error) {
       return { failure: errorMessage(error) };

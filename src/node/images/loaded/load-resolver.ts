@@ -122,8 +122,10 @@ export class LoadResolver {
     // A node has one image for each tag, and the newest load of any namespace gets the tag.
     const newest = record.index.currentOf(entry.reference).find((one) => runsOn(one, this.#architecture));
     const isTagged = newest?.digest === entry.digest && !record.isOverridden(entry.reference);
+    // A restored fleet has no record of its loads, so the copy stores the namespaces too.
+    const from = { nodes, isTagged, namespaces: entry.namespaces };
     return images
-      .ensure(entry.reference, { signal, isStandby, digest: entry.digest, from: { nodes, isTagged } })
+      .ensure(entry.reference, { signal, isStandby, digest: entry.digest, from })
       .catch(throwWithPruneHint);
   }
 

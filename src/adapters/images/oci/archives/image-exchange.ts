@@ -65,7 +65,7 @@ export class OciImageExchange {
         const commit = (record: ImageRecord) => index.put({ ...record, namespaces: [...namespaces] });
         const request = { reference, source: asFiles(source), digest: image.digest, report, commit };
         try {
-          records.push(await puller.pull({ ...request, origin: "node", isTrusted: true }, signal));
+          records.push(await puller.pull({ ...request, origin: "node", scopes: "any" }, signal));
         } catch (error) {
           if (onForeign === undefined || !(error instanceof ImageError) || error.info.code !== "no-platform")
             throw error;
