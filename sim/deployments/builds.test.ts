@@ -305,10 +305,18 @@ test("other namespaces' builds neither displace a load nor survive a prune becau
   expect(await builds()).toBe("1");
 });
 
+const owners = async () =>
+  (await done(agent().images.loaded())).map(({ reference, namespaces }) => [reference, namespaces]);
+
+async function upgradeLast(): Promise<void> {
+  world.killAgent(world.node(3));
+  world.node(3).protocolVersions = protocolVersions;
+  await world.startAgent(world.node(3));
+  await world.run(30_000);
+}
+
 test("after the last machine's upgrade, a load belongs to the namespaces that use it", async () => {
   await fleet(3, { hasOld: true });
-  const owners = async () =>
-    (await done(agent().images.loaded())).map(({ reference, namespaces }) => [reference, namespaces]);
   await load(9, { image: "unused" });
   await declare({}, { pins: [await load(1)] });
   await declare({}, { pins: [await load(2)] }, staging);
@@ -319,10 +327,7 @@ test("after the last machine's upgrade, a load belongs to the namespaces that us
       ["unused", undefined],
     ],
   ]);
-  world.killAgent(world.node(3));
-  world.node(3).protocolVersions = protocolVersions;
-  await world.startAgent(world.node(3));
-  await world.run(30_000);
+  await upgradeLast();
   expect(await owners()).toEqual([
     ["web", ["staging"]],
     ["web", ["shop"]],
@@ -331,6 +336,70 @@ test("after the last machine's upgrade, a load belongs to the namespaces that us
   await declare({}, {}, { namespace: "third" });
   await accepted(agent().deployments.scale(key, 3, write()));
   expect((await builds()).split(",").toSorted()).toEqual(["0", "1", "1", "1", "2"]);
+});
+
+test.each(["registry", "node"] as const)(
+  "a load that stands in for a pinned image from a %s still does after the upgrade",
+  async (origin) => {
+    await fleet(3, { hasOld: true });
+    await load(1, { build: false, namespace: "default" });
+    world.registry.isReachable = false;
+    await declare({}, { pins: [{ image: "web", digest: `sha256:${"0".repeat(64)}`, origin }] });
+    expect(await builds()).toBe("1");
+    await upgradeLast();
+    await accepted(agent().deployments.scale(key, 3, write()));
+    expect(await builds()).toBe("1,1,1");
+  },
+);
+
+test("a stopped deployment and a former version keep their builds after the upgrade", async () => {
+  await fleet(3, { hasOld: true });
+  await declare({}, { pins: [await load(1)] });
+  expect(await builds()).toBe("1");
+  await declare({}, { pins: [await load(2)] });
+  expect(await builds()).toBe("2");
+  await accepted(agent().deployments.scale(key, 0, write()));
+  await upgradeLast();
+  expect(await done(agent().images.loaded())).toMatchObject([
+    { loads: [{ namespaces: ["shop"] }, { namespaces: ["shop"] }] },
+  ]);
+  await accepted(agent().deployments.scale(key, 3, write()));
+  expect(await builds()).toBe("2,2,2");
+  await undo();
+  await world.run(60_000);
+  expect(await builds()).toBe("1,1,1");
+});
+
+test("a backup add-on keeps its loaded restic image after the upgrade", async () => {
+  await fleet(3, { hasOld: true });
+  for (const [at, image] of ["restic/restic:0.20.0", "own:1"].entries())
+    await load(at, { image, build: false, namespace: "default" });
+  const addOn = (...command: string[]) => ({
+    replicas: 0,
+    template: singleContainer({ image: "web", command }, { labels: { "muster.program": "backup" } }),
+  });
+  await declare({}, {}, addOn());
+  await declare({}, {}, { ...addOn("restic-image=own:1"), ...staging });
+  await upgradeLast();
+  expect(await owners()).toEqual([
+    ["own:1", ["staging"]],
+    ["restic/restic:0.20.0", ["shop"]],
+  ]);
+});
+
+test("a machine that has lost the record, as in a restore, runs its builds only in their namespace", async () => {
+  await fleet(2);
+  const pin = await load(1);
+  const disks = world.live.map(({ images }) => new Map(images));
+  await world.close();
+  for (const disk of disks) {
+    await fleet(1);
+    for (const [reference, image] of disk) world.node(1).images.set(reference, image);
+    await declare({}, { pins: [pin] });
+    await declare({}, { pins: [pin] }, staging);
+    expect((await builds()).split(",").toSorted()).toEqual(["0", "1"]);
+    if (disk !== disks.at(-1)) await world.close();
+  }
 });
 
 test("a build without a namespace is refused before it is loaded", async () => {

@@ -1,6 +1,6 @@
 /** Determines which loads the fleet's deployments need, and which may be pruned. */
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
-import { imagesOf } from "../../../model/deployment/template.ts";
+import { imagesOf, mainContainer } from "../../../model/deployment/template.ts";
 import { pulledName, splitVersion } from "../../../model/images/image-name.ts";
 import { isBuild } from "../../../model/images/load-choice.ts";
 import { isTag, pinFor, pinnedReference, type Pin } from "../../../model/images/pin.ts";
@@ -38,13 +38,24 @@ export function neededLoads(index: LoadIndex, references: readonly string[]): Re
 }
 
 /**
- * Returns the loads that a namespace keeps of those without recorded namespaces: the ones that it needs, and each
- * `image load` of their tags, which a restart may take.
+ * Returns the loads of protocol 6 that a namespace keeps: the ones that it needs, and each `image load` of their
+ * tags. A restart may take such a load, and it stands in for a pinned image that is not available.
  */
 export function inheritedLoads(index: LoadIndex, references: readonly string[]): ReadonlySet<LoadEntry> {
-  const needed = [...neededLoads(index, references)];
-  const loads = needed.flatMap(({ reference }) => index.heldOf(reference).filter((load) => !isBuild(load)));
-  return new Set([...needed, ...loads]);
+  const loads = references.flatMap((one) =>
+    index.heldOf(one.replace(/@.*/, "")).filter((load) => !isBuild(load)),
+  );
+  return neededLoads(index, [...references, ...loads.map(digestReference)]);
+}
+
+/** Returns the loaded restic images of a backup add-on, which a deployment names only during a backup. */
+export function resticImages(index: LoadIndex, { spec: { template } }: DeploymentView): readonly string[] {
+  if (template.labels["muster.program"] !== "backup") return [];
+  const given = mainContainer(template).command?.flatMap(
+    (word) => /^restic-image=(.+)/.exec(word)?.[1] ?? [],
+  );
+  const tags = index.entries.map(({ reference }) => reference);
+  return given?.length ? given : tags.filter((tag) => tag.includes("restic/restic:"));
 }
 
 /**

@@ -32,7 +32,14 @@ import { LoadForwarding } from "./load-forwarding.ts";
 import { covers, digestReference, isDeleted, runsOn } from "./load-index.ts";
 import { LoadRecord, type LoadRecordPorts } from "./load-record.ts";
 import { LoadResolver } from "./load-resolver.ts";
-import { desiredImages, historyImages, inheritedLoads, neededLoads, prunableLoads } from "./load-use.ts";
+import {
+  desiredImages,
+  historyImages,
+  inheritedLoads,
+  neededLoads,
+  prunableLoads,
+  resticImages,
+} from "./load-use.ts";
 import { locateAll } from "../../fleet/listings.ts";
 
 export type LoadedImagesPorts = Omit<LoadRecordPorts, "recordChanged"> &
@@ -299,28 +306,29 @@ export class LoadedImages {
     return views;
   }
 
-  /** Returns the images that any version of a deployment or any release needs. */
-  async #pinnedImages(): Promise<readonly string[]> {
-    return (await this.#pinnedByNamespace()).flatMap(([, images]) => images);
-  }
-
-  async #pinnedByNamespace(): Promise<readonly (readonly [string, readonly string[]])[]> {
+  /** Returns the images that any version of a deployment or any release needs, by namespace. */
+  async #pinnedByNamespace(): Promise<ReadonlyMap<string, readonly string[]>> {
     const views = await this.#views("Muster cannot determine which loaded images it needs");
-    const images: [string, string[]][] = [];
+    const ofView = (view: DeploymentView) => [
+      ...historyImages(view),
+      ...resticImages(this.record.index, view),
+    ];
+    const images = new Map<string, readonly string[]>();
     // Only the list of a single namespace fails if it is incomplete.
     for (const [namespace, own] of Map.groupBy(views, (view) => view.namespace))
-      images.push([
-        namespace,
-        [...own.flatMap(historyImages), ...(await this.#ports.releaseImages(namespace))],
-      ]);
+      images.set(namespace, [...own.flatMap(ofView), ...(await this.#ports.releaseImages(namespace))]);
     return images;
+  }
+
+  async #pinnedImages(): Promise<readonly string[]> {
+    return [...(await this.#pinnedByNamespace()).values()].flat();
   }
 
   /** Once all nodes have protocol 7, a holder limits the loads of protocol 6 to the namespaces that use them. */
   async #assignNamespaces(): Promise<void> {
     const isOpen = ({ namespaces }: LoadEntry): boolean => namespaces === undefined;
     if (!this.#copies().some(isOpen) || !this.recordsNamespaces) return;
-    const pinned = await this.#pinnedByNamespace();
+    const pinned = [...(await this.#pinnedByNamespace())];
     const { index } = this.record;
     const users = pinned.map(([namespace, images]) => ({ namespace, loads: inheritedLoads(index, images) }));
     await this.record.setNamespaces(index.entries.filter(isOpen), (load) =>
