@@ -5,7 +5,7 @@
  */
 import { createHash } from "node:crypto";
 import { isIP } from "node:net";
-import { formatSiteError, httpsPort, plainSiteOn, readSites, type Site } from "../../model/ingress/site.ts";
+import { formatSiteError, httpsPort, plainSiteOn, readSites } from "../../model/ingress/site.ts";
 import type { InvalidItem } from "../../model/ingress/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Route } from "../../model/watch/route.ts";
