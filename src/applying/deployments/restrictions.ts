@@ -27,12 +27,18 @@ export async function refuseOpenings(client: MusterClient, change: Change): Prom
   for (const spec of specs) {
     const former = formerHostsOf(spec, before, specs);
     if (openedPlaces(former, spec).length === 0) continue;
-    let isNewVersion = !before.includes(former);
-    for (const one of [spec, ...sequence.dependenciesOf(spec)])
-      isNewVersion ||=
-        tagsOf(one).moved.length > 0 || (await changesTemplate(client, one, views.get(deploymentName(one))));
-    const problem = openingProblem(former, spec, { isNewVersion, isUpdating: false });
-    if (problem !== undefined) throw new ProblemError(problem);
+    for (const one of [spec, ...sequence.dependenciesOf(spec)]) {
+      const name = deploymentName(one);
+      const isNewVersion =
+        !before.includes(former) ||
+        tagsOf(one).moved.length > 0 ||
+        (await changesTemplate(client, one, views.get(name)));
+      const problem = openingProblem(former, spec, { isNewVersion, isUpdating: false });
+      if (problem === undefined) continue;
+      throw new ProblemError(
+        one === spec ? problem : { ...problem, message: `${problem.message} of ${name}` },
+      );
+    }
     // The write reports other errors, such as a port that this apply frees first.
     await client.dryRun(spec).catch((error: unknown) => {
       if (hasCode(error, "invalid-request")) throw error;

@@ -21,10 +21,13 @@ export function keepingRestrictions(namespace: string, all: readonly Decided[]):
       return { ...one, decision: { kept: "is new but keeps running, because it is a host's verifier" } };
     const needsRoute = isVerifier && spec.programs?.[ingressProgram] === undefined;
     const programs = needsRoute ? { ...spec.programs, [ingressProgram]: [] } : spec && guard(spec).programs;
-    if (programs === spec?.programs || one.before === undefined) return one;
-    const before = { ...one.before, settings: { ...one.before.settings, programs } };
+    const allow = (isVerifier ? one.view?.spec.allow : undefined) ?? spec?.allow;
+    const needsAllow = !Bun.deepEquals(allow, spec?.allow);
+    if ((programs === spec?.programs && !needsAllow) || one.before === undefined) return one;
+    const before = { ...one.before, settings: { ...one.before.settings, programs, allow } };
     const { kept = [], ...decision } = decideDeployment({ ...one, before }, one.view, views);
-    const reason = needsRoute ? "stays a host's verifier" : "keeps the current restrictions of its hosts";
+    const reason =
+      needsRoute || needsAllow ? "stays a host's verifier" : "keeps the current restrictions of its hosts";
     return { ...one, before, decision: { ...decision, kept: [kept, reason].flat().join(" and ") } };
   });
 }

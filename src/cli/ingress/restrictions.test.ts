@@ -63,7 +63,7 @@ test("apply refuses to open a host by a rename, or with a new version of a depen
     await run(1, "apply -n moved -f - --prune --application docs", api, wiki(open, { name: "pages" })),
   ).toContain(withVersion);
   expect(await run(1, "apply -n moved -f -", { ...api, ...next }, wiki(open, { after }))).toContain(
-    withVersion,
+    `${withVersion} of moved/api`,
   );
   expect(await namesIn("moved")).toEqual(["api", "wiki"]);
 });
@@ -98,6 +98,15 @@ test("an undo that keeps a host's auth also keeps the route to its existing veri
   expect(await run(0, "rollout undo -n routed --application docs")).toContain("sso returns to version 1");
   expect(await hostsOf("routed")).toEqual([host]);
   expect((await viewOf("routed", "sso")).spec.programs).toEqual({ "muster/entrance": [] });
+});
+
+test("an undo that keeps a host's auth also keeps the allow list of its private verifier", async () => {
+  const host = { ...open, auth: { service: "sso", port: 80 } };
+  const sso = { name: "sso", image: "web", application: "docs", private: true, programs: { entrance: [] } };
+  await run(0, "apply -n allowed -f - --wait", sso, wiki(open));
+  await run(0, "apply -n allowed -f - --wait", { ...sso, allow: ["allowed/wiki"] }, wiki(host, next));
+  expect(await run(0, "rollout undo -n allowed --application docs")).toContain("stays a host's verifier");
+  expect((await viewOf("allowed", "sso")).spec.allow).toEqual(["allowed/wiki"]);
 });
 
 test("the undo of a rename gives the restriction to the earlier deployment", async () => {
