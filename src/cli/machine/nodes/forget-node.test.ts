@@ -28,7 +28,7 @@ test("a dead machine is forgotten after confirmation, and unreachable machines a
 
   if (fourth !== undefined) node.world.powerOff(fourth);
   await isDead("n4");
-  await node.muster("invite");
+  await node.muster("invite --reusable");
   expect((await node.muster("invite ls")).out).toContain("any number");
   const done = await node.muster("node forget n3 --yes");
   expect(done).toMatchObject({ code: 0, out: "n3 is forgotten: the fleet has new keys\n" });
