@@ -19,6 +19,7 @@ export const requestHeaders: readonly string[] = [
   "muster-order",
   "muster-pins",
   "muster-protocol",
+  "muster-shares-with",
   "muster-editor-of",
 ];
 
