@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 import { inflateRawSync } from "node:zlib";
 import { fromBinary } from "@bufbuild/protobuf";
 import { type DescriptorProto, FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
-import { resources } from "../src/kubernetes/resources.ts";
+import { policyKinds, resources } from "../src/kubernetes/resources.ts";
 import { gatewayVersion } from "../src/kubernetes/schema/gateway-types.ts";
 import type { FieldOptions, FieldRow } from "../src/kubernetes/schema/type-table.ts";
 import { type ReferenceServer, startReferenceServer } from "../test/kubernetes/reference-server.ts";
@@ -15,7 +15,7 @@ import { type ReferenceServer, startReferenceServer } from "../test/kubernetes/r
 export const tableFile = new URL("../src/kubernetes/schema/types.json", import.meta.url);
 
 const kinds = [
-  ...resources.filter(({ apiVersion }) => apiVersion !== gatewayVersion),
+  ...resources.filter(({ apiVersion, kind }) => apiVersion !== gatewayVersion && !policyKinds.includes(kind)),
   { apiVersion: "autoscaling/v1", kind: "Scale" },
   { apiVersion: "autoscaling/v1", kind: "HorizontalPodAutoscaler" },
   { apiVersion: "v1", kind: "DeleteOptions" },
