@@ -145,8 +145,9 @@ export const trust: readonly Regression[] = [
     patches: [
       {
         file: "node/fleet/trust/access.ts",
-        original: "isMarked ? withMark",
-        replacement: "false ? withMark",
+        original:
+          'withMark(this.#entryWith(name, { ...given, token: ended }, above), "expired", ended, above)',
+        replacement: "this.#entryWith(name, { ...given, token: { sha256: token.sha256 } }, above)",
       },
     ],
     testFile: "./sim/fleet/credential-expiry.test.ts",
