@@ -47,6 +47,8 @@ describe.skipIf(!canRun("the install tutorial", rigPrograms))("the install tutor
   });
 
   test("the machines form one fleet", async () => {
+    // The systems share the host's kernel, which may lack WireGuard.
+    await rig.each((system) => system.ssh("apt-get install -y wireguard-go"));
     await rig.system("n1").ssh(block("Start", 0));
     const token = (await rig.system("n1").until(block("Start", 1))).trim();
     for (const system of rig.systems.slice(1)) await system.ssh(block("Start", 2).replace("TOKEN", token));
