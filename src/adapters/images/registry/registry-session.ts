@@ -121,7 +121,7 @@ export class RegistrySession {
     const reference = isOwn ? named : { ...named, registry, login: undefined };
     const attempt = { reference, request, isOwn };
     if (reference.login) return { ...attempt, found: { login: { kind: "password", ...reference.login } } };
-    // One registry must not make us write to another, or send that one's login with another protocol.
+    // A redirected push gets no login. Neither does a redirect that changes the other registry's protocol.
     if (!isOwn && (request.actions === "pull,push" || origin !== this.#originOf(reference)))
       return {
         ...attempt,
