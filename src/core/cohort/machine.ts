@@ -38,6 +38,7 @@ import { AwaitedNodes } from "./leader/awaited-nodes.ts";
 import type { RunWait } from "../../model/jobs/run-wait.ts";
 import { RunTimers } from "./jobs/run-timers.ts";
 import { toleranceNotes } from "./voters.ts";
+import type { Traffic } from "../../model/ingress/traffic.ts";
 import type { Sha256 } from "../../model/history/chain.ts";
 
 export interface CohortSetup {
@@ -57,6 +58,7 @@ export interface CohortSetup {
 export interface LeaderFacts {
   /** Mean CPU load over the last minute, for a deployment with `scale` that has samples. */
   readonly loadPercent?: number | undefined;
+  readonly traffic?: Traffic | undefined;
   readonly imageCopies?: ImageCopies | undefined;
   readonly isOnFirstTrial?: boolean;
   readonly trialsLeftMs?: ReadonlyMap<PromiseId, number>;
@@ -138,6 +140,11 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return this.#state !== undefined && (this.#leader?.trials.isOnFirstTrial(this.#state) ?? false);
   }
 
+  /** Whether this node is the leader, and the deployment's requests keep failing. */
+  get hasFailingRequests(): boolean {
+    return this.#leader?.traffic.isFailing ?? false;
+  }
+
   /** The reason why a job or a run-once replica waits. Only the leader knows it. */
   get wait(): RunWait | undefined {
     return this.#leader && (this.#leader.jobs.wait ?? this.#awaitedNodes.wait);
@@ -149,6 +156,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     const step = this.#stepOf(now, leader);
     return {
       loadPercent: leader.load.loadPercent,
+      traffic: leader.traffic.summary(now),
       imageCopies: leader.standby.status(step),
       isOnFirstTrial: this.isOnFirstTrial,
       trialsLeftMs: leader.trials.remainingMs(step.state, now),
@@ -196,6 +204,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         return this.#leader?.searched(this.#stepOf(now, this.#leader), input.coverage);
       case "load-answer":
         return this.#leader?.load.recordResponse(input.node, input.containers);
+      case "traffic":
+        return this.#leader?.traffic.record(input.report, now);
       case "standby-answer":
         return this.#leader?.standby.handleResponse(input, now);
       case "standby-changed":

@@ -23,6 +23,7 @@ import type { ReplicaTemplate, Resources } from "../../model/deployment/spec.ts"
 import type { CohortCommand, UserChange } from "./log/commands.ts";
 import type { CohortState, WriteReceipt } from "./state.ts";
 import type { ReportedVersion } from "../../model/deployment/update-order.ts";
+import type { TrafficReport } from "../../model/ingress/traffic.ts";
 import type { ContainerPast } from "../../model/usage/past-usage.ts";
 import type { RuntimeLabel } from "../../model/runtimes/advertised.ts";
 import type { StorageNeed } from "../../model/storage/replication.ts";
@@ -191,6 +192,8 @@ export type CohortInput =
   | { readonly kind: "volumes"; readonly volumes: ReadonlyMap<string, VolumeNodes> }
   /** The response to `ask-load`. A failed call produces no input. */
   | { readonly kind: "load-answer"; readonly node: NodeId; readonly containers: readonly ContainerPast[] }
+  /** A report of one ingress machine. Only the leader uses it. */
+  | { readonly kind: "traffic"; readonly report: TrafficReport }
   /** The response to `award`. A failed call produces no input, and the award is resent. */
   | {
       readonly kind: "award-answer";

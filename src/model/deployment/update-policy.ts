@@ -41,6 +41,8 @@ export interface UpdatePolicy {
   readonly partition?: number;
   /** Counts the replicas that are down for any reason. See `unavailableMaxOf`. */
   readonly maxUnavailable?: Share;
+  /** By default, a version fails if clearly more of its requests fail than those of the old version. */
+  readonly watchTraffic?: false;
 }
 
 export const readyWithinMsDefault = 300_000;

@@ -55,6 +55,7 @@ import { StandbyController } from "../standby/standby-controller.ts";
 import { deleteExportedHolder } from "../shared-volumes/exported-holder.ts";
 import { hasMovableWriters } from "../../../model/storage/single-writer.ts";
 import { Disruptions } from "../scheduling/disruptions.ts";
+import { TrafficMeter } from "../traffic/traffic-meter.ts";
 import { TrialStatus } from "../versions/trial-status.ts";
 
 type Input<Kind extends CohortInput["kind"]> = Extract<CohortInput, { readonly kind: Kind }>;
@@ -63,6 +64,7 @@ export class CohortLeader {
   readonly self: NodeId;
   readonly term: number;
   readonly load = new Autoscaler();
+  readonly traffic = new TrafficMeter();
   readonly search = new FleetSearch();
   readonly standby = new StandbyController();
   readonly jobs: JobController;
@@ -152,6 +154,7 @@ export class CohortLeader {
       { advance: deleteExportedHolder },
       new ForgottenDataNodes(),
       this.load,
+      this.traffic,
       new OneOffExpiry(),
       { advance: (step) => this.#proposeLocks(step), deadline: () => this.#locks.deadline() },
       { advance: (step) => this.#sendCalls(step), deadline: () => this.#pendingCalls.deadline() },

@@ -1,0 +1,94 @@
+/** Sums the reports of all ingress machines over the last minute, and notices when requests keep failing. */
+import {
+  trafficReportMs,
+  type RequestCounts,
+  type Traffic,
+  type TrafficReport,
+} from "../../../model/ingress/traffic.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
+import type { Instant } from "../../machine.ts";
+
+interface Period {
+  readonly startAt: Instant;
+  requests: number;
+  errors: number;
+  /** The estimated number of requests by latency, which is rounded to two digits. */
+  readonly latencies: Map<number, number>;
+}
+
+const periodMs = 10_000;
+const windowMs = 60_000;
+/** Requests are failing once this share has failed in each of the last three periods, with `errorsMin` in all. */
+const failingShare = 0.1;
+const errorsMin = 5;
+
+export class TrafficMeter {
+  /** The periods that had requests, oldest first. */
+  #periods: Period[] = [];
+  #isFailing = false;
+  #deadline: Instant | undefined;
+
+  get isFailing(): boolean {
+    return this.#isFailing;
+  }
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  record({ requests, errors, latenciesMs }: TrafficReport, now: Instant): void {
+    let period = this.#periods.at(-1);
+    if (period === undefined || now >= period.startAt + periodMs) {
+      period = { startAt: now, requests: 0, errors: 0, latencies: new Map() };
+      this.#periods.push(period);
+    }
+    period.requests += requests;
+    period.errors += errors;
+    for (const sample of latenciesMs) {
+      const ms = Number(sample.toPrecision(2));
+      period.latencies.set(ms, (period.latencies.get(ms) ?? 0) + requests / latenciesMs.length);
+    }
+  }
+
+  advance({ now }: { readonly now: Instant }): void {
+    this.#periods = this.#periods.filter(({ startAt }) => now < startAt + windowMs);
+    const ended = this.#periods.filter(({ startAt }) => now >= startAt + periodMs).slice(-3);
+    const isAbove = (share: number) => (one: RequestCounts) => one.errors >= share * one.requests;
+    // The problem ends at a lower share than it begins, so that it does not come and go.
+    this.#isFailing = this.#isFailing
+      ? ended.slice(-2).some(isAbove(failingShare / 2))
+      : ended.length === 3 && ended.every(isAbove(failingShare)) && sumOf(ended).errors >= errorsMin;
+    this.#deadline = this.#periods
+      .flatMap(({ startAt }) => [startAt + periodMs, startAt + windowMs])
+      .filter((at) => at > now)
+      .toSorted((a, b) => a - b)[0];
+  }
+
+  /** Returns undefined if the last minute had no request. */
+  summary(now: Instant): Traffic | undefined {
+    const [first] = this.#periods;
+    if (first === undefined) return undefined;
+    const { requests, errors } = sumOf(this.#periods);
+    const seconds = (now - first.startAt + trafficReportMs) / 1_000;
+    const latencies = this.#periods.flatMap((one) => [...one.latencies]).toSorted(([a], [b]) => a - b);
+    return {
+      requestsPerSecond: Number((requests / seconds).toPrecision(3)),
+      errorsPerSecond: Number((errors / seconds).toPrecision(3)),
+      ...omitUndefined({ medianMs: quantileOf(latencies, 0.5), p95Ms: quantileOf(latencies, 0.95) }),
+      ...(this.#isFailing && { isFailing: true }),
+    };
+  }
+}
+
+export function sumOf(all: readonly RequestCounts[]): RequestCounts {
+  return {
+    requests: all.reduce((sum, one) => sum + one.requests, 0),
+    errors: all.reduce((sum, one) => sum + one.errors, 0),
+  };
+}
+
+/** `weighted` has pairs of a value and its weight, in ascending order of the values. */
+function quantileOf(weighted: readonly (readonly [number, number])[], share: number): number | undefined {
+  let left = share * weighted.reduce((sum, [, weight]) => sum + weight, 0);
+  return weighted.find(([, weight]) => (left -= weight) <= 0)?.[0];
+}
