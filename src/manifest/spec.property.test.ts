@@ -373,6 +373,7 @@ const containerSpec: fc.Arbitrary<DeploymentSpec> = fc
         { parallel: 3, watchMs: 90_000, order: "stop-first" },
         { readyWithinMs: 500, onFailure: "pause" },
         { strategy: "manual", maxUnavailable: "25%" },
+        { watchTraffic: false },
       ),
       place: fc.constantFrom<Place[]>(
         { on: ["runs!=a/b"] },

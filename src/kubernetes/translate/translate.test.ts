@@ -225,3 +225,15 @@ test("the bindings of an account are read a fixed number of times, however many 
   };
   expect(readsWith(20)).toBe(readsWith(1));
 });
+
+test("a workload's annotation muster/watch-traffic sets update.watchTraffic, and must be true or false", () => {
+  const web = workload();
+  const translated = (value: string) =>
+    translate({
+      objects: [{ ...web, metadata: { ...web.metadata, annotations: { "muster/watch-traffic": value } } }],
+    });
+  expect(translated("false").workloads[0]?.spec.update?.watchTraffic).toBe(false);
+  expect(translated("never").diagnostics).toMatchObject([
+    { severity: "error", path: ["metadata", "annotations", "muster/watch-traffic"] },
+  ]);
+});

@@ -13,6 +13,7 @@ import {
 } from "../../model/deployment/update-policy.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { closedObject } from "../validation/check.ts";
+import { parseFlag } from "../values/container.ts";
 import { durationMsMax, parseReplicas } from "../values/fields.ts";
 import { parseDuration } from "../values/quantity.ts";
 import type { Form } from "../tables/field.ts";
@@ -73,7 +74,7 @@ const updateFields = closedObject({
     field(choice(failureActions), {
       type: "rollback, pause or wait",
       meaning:
-        "Action to take when a version fails, that is, when its replicas keep exiting or are not ready in time. `rollback` returns to the last working version, unless another image has run on writable data. `pause` halts the update until a user intervenes. `wait` reports the failure only after `readyWithin`, and continues when the replicas become ready.",
+        "Action to take when a version fails, that is, when its replicas keep exiting, are not ready in time, or fail their requests. `rollback` returns to the last working version, unless another image has run on writable data. `pause` halts the update until a user intervenes. `wait` reports the failure only after `readyWithin`, and continues when the replicas become ready.",
       example: "pause",
     }),
     "rollback",
@@ -98,6 +99,15 @@ const updateFields = closedObject({
   maxUnavailable: shareField(
     "The update stops no ready replica while this many are down, for any reason. A percentage is rounded down. With 0, the update waits for spare capacity, unless the replicas cannot overlap. With `stop-first`, this is also the default of `parallel`.",
   ),
+  watchTraffic: v.optional(
+    field(parsedText("true or false", parseFlag), {
+      type: "true or false",
+      meaning:
+        "Fails a version whose replicas answer clearly more of the ingress's requests with a server error than the old version did.",
+      example: "false",
+    }),
+    "true",
+  ),
 });
 
 export const updateForm: Form<UpdatePolicy | undefined> = {
@@ -113,14 +123,20 @@ export const updateForm: Form<UpdatePolicy | undefined> = {
   write: writtenUpdate,
 };
 
+type WithDefaults = Omit<UpdatePolicy, "onFailure" | "watchTraffic"> & {
+  onFailure?: string;
+  watchTraffic?: boolean;
+};
+
 /** Returns the policy with default values omitted. */
 export function canonicalUpdate(update: {
-  readonly [Key in keyof UpdatePolicy]?: (Key extends "onFailure" ? string : UpdatePolicy[Key]) | undefined;
+  readonly [Key in keyof WithDefaults]?: WithDefaults[Key] | undefined;
 }): Pick<DeploymentSpec, "update"> {
-  const { onFailure, partition, ...rest } = update;
+  const { onFailure, partition, watchTraffic, ...rest } = update;
   const policy: UpdatePolicy = {
     ...omitUndefined({ ...rest, partition: partition || undefined }),
     ...(onFailure === "pause" || onFailure === "wait" ? { onFailure } : {}),
+    ...(watchTraffic === false && { watchTraffic }),
   };
   return Object.keys(policy).length === 0 ? {} : { update: policy };
 }
@@ -142,6 +158,7 @@ function writtenUpdate({
     strategy: rest.strategy,
     partition: rest.partition?.toString(),
     maxUnavailable: rest.maxUnavailable?.toString(),
+    watchTraffic: rest.watchTraffic?.toString(),
   };
 }
 
@@ -162,7 +179,7 @@ export function orderConflict(
 /** Returns the field and the message for a conflict of `ordinals`, `disruption` or the update's strategy. */
 export function rolloutConflict(
   spec: Pick<DeploymentSpec, "name" | "ordinals" | "disruption"> & {
-    readonly update?: Omit<UpdatePolicy, "onFailure">;
+    readonly update?: WithDefaults;
     readonly place?: { readonly everywhere?: boolean | undefined };
     readonly job?: unknown;
   },

@@ -98,6 +98,7 @@ export function formatUpdatePolicy({
   strategy,
   partition,
   maxUnavailable,
+  watchTraffic,
 }: UpdatePolicy): string {
   const parts = [
     ...(parallel === undefined ? [] : [`parallel ${parallel}`]),
@@ -108,6 +109,7 @@ export function formatUpdatePolicy({
     ...(strategy === undefined ? [] : [strategy]),
     ...(partition === undefined ? [] : [`partition ${partition}`]),
     ...(maxUnavailable === undefined ? [] : [`maxUnavailable ${maxUnavailable}`]),
+    ...(watchTraffic === false ? ["watchTraffic false"] : []),
   ];
   return parts.join(", ") || "default";
 }

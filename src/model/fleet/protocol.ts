@@ -52,6 +52,7 @@ export const additions: Addition[] = [
       ),
   },
   { since: 7, template: ({ reach }) => reach !== undefined },
+  { since: 7, spec: ({ update }) => update?.watchTraffic === false },
 ];
 
 /**

@@ -96,6 +96,7 @@ const updateSchema = closedObject({
   strategy: v.exactOptional(choiceOf(updateStrategies)),
   partition: v.exactOptional(integerInRange(0, replicasMax)),
   maxUnavailable: v.exactOptional(shareSchema),
+  watchTraffic: v.exactOptional(flag),
 });
 
 /** A deployment spec in its stored JSON form, as `muster inspect` prints it, not in manifest syntax. */

@@ -57,6 +57,7 @@ const updateSchema = v.object({
   strategy: v.exactOptional(v.picklist(updateStrategies)),
   partition: v.exactOptional(countSchema),
   maxUnavailable: v.exactOptional(shareSchema),
+  watchTraffic: v.exactOptional(v.literal(false)),
 });
 
 export const disruptionSchema = v.object({

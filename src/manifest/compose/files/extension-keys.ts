@@ -34,6 +34,7 @@ const serviceNames = [
   "verify-every",
   "vm",
   "warm",
+  "watch-traffic",
   "write-through",
 ];
 const names = [...serviceNames, "multi-writer"];

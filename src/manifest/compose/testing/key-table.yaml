@@ -103,6 +103,7 @@ web:
   x-muster-schedule: [spec, "30 2 * * *"]
   x-muster-scale: [spec, { min: 0, max: 1 }, { web.ports: [80] }]
   x-muster-vm: [spec, { boot: /kernel }, { web.runtime: vm }]
+  x-muster-watch-traffic: [spec, "false"]
   x-muster-warm: [spec, true, { web.runtime: vm, web.ports: [80] }]
 web.x-muster-scale:
   with:

@@ -26,7 +26,7 @@ const reservesNothing = "0";
 
 export function setDeploy(service: MapTree, draft: Draft, report: Report): void {
   const deploy = expectMap(memberOf(service, "deploy"), deployKeys, report);
-  setUpdate(deploy, draft, report);
+  setUpdate(service, deploy, draft, report);
   const endpoint = expectText(memberOf(deploy, "endpoint_mode"), "a mode", report);
   if (endpoint !== undefined && endpoint.value !== "vip")
     report.refuse(

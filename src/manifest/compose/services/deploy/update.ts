@@ -1,16 +1,16 @@
-/** Translates Swarm's `update_config` into the rolling update policy. */
+/** Translates Swarm's `update_config`, and `x-muster-watch-traffic`, into the rolling update policy. */
 import { formatDuration } from "../../../../format/duration.ts";
 import { replicasMax } from "../../../../model/deployment/spec.ts";
 import { describe } from "../../../validation/check.ts";
 import { durationMsOf } from "../../amounts.ts";
 import type { Draft, DraftValue } from "../draft.ts";
-import { expectMap, expectText } from "../../files/expect.ts";
+import { expectFlag, expectMap, expectText } from "../../files/expect.ts";
 import type { Report } from "../../files/report.ts";
 import { memberOf, type MapTree, type TextTree } from "../../files/tree.ts";
 
 const keys = ["parallelism", "delay", "failure_action", "monitor", "max_failure_ratio", "order"];
 
-export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Report): void {
+export function setUpdate(service: MapTree, deploy: MapTree | undefined, draft: Draft, report: Report): void {
   const rollbackConfig = deploy?.entries.get("rollback_config");
   expectMap(memberOf(deploy, "rollback_config"), keys, report);
   if (rollbackConfig !== undefined)
@@ -44,6 +44,9 @@ export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Rep
       ratio.key,
       "max_failure_ratio is ignored: a version fails as soon as one of its replicas fails",
     );
+  const watch = memberOf(service, "x-muster-watch-traffic");
+  if (watch !== undefined && expectFlag(watch, report) === false)
+    fields.set("watchTraffic", { value: "false", from: watch });
   draft.setMap("update", fields);
 }
 
