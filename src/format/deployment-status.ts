@@ -229,6 +229,8 @@ export function formatSymptom(symptom: Symptom, subject = ""): string {
       return "updates are paused";
     case "overloaded":
       return `overloaded: the load needs more replicas than scale.max (${symptom.max}) allows`;
+    case "requests-failing":
+      return `about ${symptom.percent}% of requests fail`;
     case "cannot-grow":
     case "volume-warning":
     case "verify-failed":
@@ -452,6 +454,8 @@ function formatAdvice(deployment: DeploymentName, advice: Advice): string {
       return `${command} shows its output`;
     case "read-events":
       return `${command} shows what happened`;
+    case "undo":
+      return `if the last update is the cause, run ${command}`;
     case "load-image":
       return loadImageAdvice(advice.image, advice.namespace).next;
     case "remove-data":

@@ -66,6 +66,22 @@ test.each<[string, string, Given]>([
     "down: db has no ready replica",
     [web, input(watched("db", [ended]), failed)],
   ],
+  [
+    "some requests failing",
+    "serving, at risk: web has failing requests",
+    [{ ...web, failingPercent: 40 }, db],
+  ],
+  ["half of the requests failing", "down: web has failing requests", [{ ...web, failingPercent: 50 }, db]],
+  [
+    "requests that fail for a lost database",
+    "down: machine n3 is down",
+    [{ ...web, failingPercent: 100 }, watched("db", [lost])],
+  ],
+  [
+    "requests that fail without a ready replica",
+    "down: web has no ready replica",
+    [input({ ...watched("web", [ended], hosts), failingPercent: 100 }, failed)],
+  ],
   ["a stopped database", "down: db is not serving", [web, watched("db", [])]],
   [
     "a starting database",

@@ -43,6 +43,7 @@ function formatFault({ view, problems, health }: RatedDeployment): string {
     (kinds.has("backoff") || kinds.has("restarted"))
   )
     return "keeps restarting";
+  if (kinds.has("requests-failing")) return "has failing requests";
   if (health.severity === "down") return view.running === 0 ? "has no ready replica" : "is unreachable";
   if (kinds.has("run-failed") || (kinds.has("failed") && health.serving === "idle")) return "has failed";
   if (kinds.has("version-failed")) return "has a failed update";

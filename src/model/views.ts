@@ -9,6 +9,7 @@ import type { TemplateUse } from "./permissions/template-use.ts";
 import type { MachineAccess } from "./permissions/machine-access.ts";
 import type { MemberCondition, MemberStatus } from "./fleet/member.ts";
 import type { ImageCopies } from "./images/image-copies.ts";
+import type { Traffic } from "./ingress/traffic.ts";
 import type { Pin } from "./images/pin.ts";
 import type { ContainerPhase, ContainerReport, InstancePhase } from "./cohort/promise.ts";
 import type { Obstacle, UnschedulableReason } from "./scheduling/unschedulable.ts";
@@ -248,6 +249,10 @@ export interface DeploymentView {
   readonly job?: JobView;
   /** Absent if the spec has no `scale`. */
   readonly scale?: ScaleView;
+  /** Absent without requests in the last minute, and in a watch. */
+  readonly traffic?: Traffic;
+  /** Set while requests keep failing: their recent share, in steps of 10. */
+  readonly failingPercent?: number;
   readonly freshness: Freshness;
 }
 

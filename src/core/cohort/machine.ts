@@ -59,6 +59,7 @@ export interface LeaderFacts {
   /** Mean CPU load over the last minute, for a deployment with `scale` that has samples. */
   readonly loadPercent?: number | undefined;
   readonly traffic?: Traffic | undefined;
+  readonly failingPercent?: number | undefined;
   readonly imageCopies?: ImageCopies | undefined;
   readonly isOnFirstTrial?: boolean;
   readonly trialsLeftMs?: ReadonlyMap<PromiseId, number>;
@@ -140,9 +141,9 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return this.#state !== undefined && (this.#leader?.trials.isOnFirstTrial(this.#state) ?? false);
   }
 
-  /** Whether this node is the leader, and the deployment's requests keep failing. */
-  get hasFailingRequests(): boolean {
-    return this.#leader?.traffic.isFailing ?? false;
+  /** Set while this node is the leader, and the deployment's requests keep failing. */
+  get failingPercent(): number | undefined {
+    return this.#leader?.traffic.failingPercent;
   }
 
   /** The reason why a job or a run-once replica waits. Only the leader knows it. */
@@ -157,6 +158,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return {
       loadPercent: leader.load.loadPercent,
       traffic: leader.traffic.summary(now),
+      failingPercent: this.failingPercent,
       imageCopies: leader.standby.status(step),
       isOnFirstTrial: this.isOnFirstTrial,
       trialsLeftMs: leader.trials.remainingMs(step.state, now),

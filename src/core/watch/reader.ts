@@ -4,7 +4,7 @@
  */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
-import type { UsageView } from "../../model/usage/usage.ts";
+import { usageIn, type UsageView } from "../../model/usage/usage.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { Versions, WatchKind, WatchLine } from "../../model/watch/stream.ts";
 import type { Instant } from "../machine.ts";
@@ -223,12 +223,7 @@ export class Reader {
   }
 
   #usageSeen(usage: UsageView): UsageView {
-    if (this.#request.namespaces === undefined) return usage;
-    const nodes = usage.nodes.map((node) => ({
-      ...node,
-      containers: node.containers.filter(({ namespace }) => this.sees(namespace)),
-    }));
-    return { ...usage, nodes };
+    return this.#request.namespaces === undefined ? usage : usageIn(usage, (one) => this.sees(one));
   }
 }
 

@@ -26,6 +26,4 @@ export interface Traffic {
   readonly errorsPerSecond: number;
   readonly medianMs?: number;
   readonly p95Ms?: number;
-  /** Set while a high share of the requests keeps failing. */
-  readonly isFailing?: true;
 }

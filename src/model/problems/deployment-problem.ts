@@ -123,6 +123,7 @@ export type Symptom =
   | ResourceSymptom
   | { readonly kind: "no-member" | "no-steward" | "deleting" | "changing" | "paused" }
   | { readonly kind: "overloaded"; readonly max: number }
+  | { readonly kind: "requests-failing"; readonly percent: number }
   | { readonly kind: "circle"; readonly circle: readonly DeploymentName[] }
   | { readonly kind: "awaits"; readonly reasons: readonly string[] }
   | { readonly kind: "missing"; readonly missing: string; readonly isStopped: boolean }

@@ -78,6 +78,8 @@ const restartsCountedMax = 10;
  * during the wait, so no missed run would alert the user.
  */
 const scheduleWaitMs = 15 * 60_000;
+/** How long after an update a rollback is suggested for failing requests. */
+const recentUpdateMs = 24 * 3_600_000;
 
 type Diagnosed = Omit<WatchedDeployment, "images" | "labels">;
 
@@ -174,6 +176,7 @@ export function problemsOfWatched(
   );
   const all = [
     ...missingProblems(view),
+    ...requestProblems(view, around.nowMs),
     ...own,
     ...(isExplained || isComplete(view) ? [] : [problem({ kind: "changing" }, "time")]),
     ...ofCopies,
@@ -230,6 +233,19 @@ function missingProblems({ outline: { missing }, job, desired }: Diagnosed): rea
   if (missing === undefined) return [];
   const isStopped = job === undefined ? desired === 0 : job.isStopped === true;
   return [problem({ kind: "missing", missing, isStopped }, "attention", { kind: "apply-missing" })];
+}
+
+/** Never needs `person`, which would fail the wait for the fix. Without a ready replica, another problem says why. */
+function requestProblems(view: Diagnosed, nowMs: number): readonly DeploymentProblem[] {
+  const { failingPercent: percent, running, rollout } = view;
+  if (percent === undefined || running === 0) return [];
+  const deployment = deploymentName(view);
+  const helps: Help[] = [{ kind: "read-logs", deployment }];
+  const back = rollout?.former.findLast(({ outcome }) => outcome === "ran");
+  const isRecent = rollout?.failure === undefined && nowMs - (rollout?.declaredMs ?? 0) < recentUpdateMs;
+  if (isRecent && back !== undefined && !back.hasNewerData && !back.hasOtherData)
+    helps.push({ kind: "undo", deployment, version: back.version });
+  return [problem({ kind: "requests-failing", percent }, "attention", ...helps)];
 }
 
 const unconfirmedProblem = {

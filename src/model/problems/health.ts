@@ -109,9 +109,18 @@ export function rateDeployments(
       .values()
       .map((one) => [
         one.name,
-        { ...one, health: withMissingVerifier(one, own, listed) ?? withDependencies(one, own, down) },
+        withFailingRequests(one, withMissingVerifier(one, own, listed) ?? withDependencies(one, own, down)),
       ]),
   );
+}
+
+/** A deployment that fails half of its requests is down. A dependency that does not serve explains the failures. */
+function withFailingRequests(input: HealthInput, health: Health): RatedDeployment {
+  const failing = input.problems.find((one) => one.kind === "requests-failing");
+  if (health.blockedBy !== undefined && health.severity === "down")
+    return { ...input, health, problems: input.problems.filter((one) => one !== failing) };
+  const isDown = (failing?.percent ?? 0) >= 50;
+  return { ...input, health: isDown ? { ...health, severity: "down", serving: "no" } : health };
 }
 
 interface NodeStates {

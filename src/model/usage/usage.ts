@@ -2,6 +2,7 @@
 import type { NodeId } from "../ids.ts";
 import type { AwakeReason, SleepStatus } from "../deployment/sleep.ts";
 import type { OpenEnum } from "../open-enum.ts";
+import type { Traffic } from "../ingress/traffic.ts";
 import type { Page } from "../fleet/listing.ts";
 
 export interface MachineUsage {
@@ -67,6 +68,18 @@ export interface NodeUsageView {
   readonly atMs: number;
   readonly machine: MachineUsage;
   readonly containers: readonly ContainerUsageView[];
+  /** The requests, on all ingress machines, of the deployments that this node leads. Absent if there are none. */
+  readonly traffic?: readonly (Traffic & { readonly namespace: string; readonly name: string })[];
+}
+
+/** Returns the usage without the containers and requests of the namespaces that the caller may not see. */
+export function usageIn(usage: UsageView, sees: (namespace: string) => boolean): UsageView {
+  const nodes = usage.nodes.map(({ containers, traffic = [], ...node }) => {
+    const seen = traffic.filter(({ namespace }) => sees(namespace));
+    const own = containers.filter(({ namespace }) => sees(namespace));
+    return { ...node, containers: own, ...(seen.length > 0 && { traffic: seen }) };
+  });
+  return { ...usage, nodes };
 }
 
 export interface UsageView extends Page {

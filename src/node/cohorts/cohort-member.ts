@@ -293,6 +293,10 @@ export class CohortMember {
     return this.#cohort.wait;
   }
 
+  get failingPercent(): number | undefined {
+    return this.#cohort.failingPercent;
+  }
+
   get leaderFacts(): LeaderFacts {
     return this.#cohort.leaderFacts(this.#ports.clock.now());
   }

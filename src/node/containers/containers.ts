@@ -49,7 +49,15 @@ import { RunLogs, type RunLogsPorts } from "./run-logs.ts";
 import { Sessions } from "./sessions.ts";
 import type { Fabric } from "../../ports/fabric.ts";
 import { withAwakeReasons } from "./awake-reasons.ts";
-import { gatherUsage, ownUsage, withSleepingContainers, type UsagePorts, withoutHolders } from "./usage.ts";
+import {
+  gatherUsage,
+  ownUsage,
+  withSleepingContainers,
+  type UsagePorts,
+  withoutHolders,
+  withTraffic,
+} from "./usage.ts";
+import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { MemberSelection } from "../fleet/listings.ts";
 import type { WaitingClient } from "../../api/writes.ts";
 import { failedChange } from "../peers/deadlines.ts";
@@ -60,6 +68,7 @@ export interface ContainersPorts
   extends FileCopyPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts, FleetHistoryPorts {
   readonly inspect: (key: DeploymentKey) => Promise<Outcome<DeploymentView, Problem>>;
   readonly promiseTable: PromiseTableDriver;
+  readonly cohortMembers: Pick<CohortMembers, "all">;
   readonly fabric: Pick<Fabric, "list" | "holds">;
 }
 
@@ -290,7 +299,7 @@ export class Containers implements ContainersApi {
   }
 
   async #ownUsage(): Promise<NodeUsageView> {
-    const usage = await ownUsage(this.#ports, this.#node);
+    const usage = withTraffic(await ownUsage(this.#ports, this.#node), this.#ports.cohortMembers.all());
     const entries = this.#ports.promiseTable.entries();
     const listed = withSleepingContainers(withoutHolders(usage, entries), entries);
     return withAwakeReasons(listed, entries, this.#ports.fabric.holds);

@@ -17,6 +17,7 @@ import { jsonAs, jsonOf } from "../../wire/encoding/codec.ts";
 import { nodeUsageViewSchema } from "../../wire/views/usage.ts";
 import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { isAsleepOrWaking } from "../../model/deployment/sleep.ts";
+import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { gather, type ListingPorts, type MemberSelection } from "../fleet/listings.ts";
 
 export interface UsagePorts {
@@ -88,6 +89,16 @@ export function withoutHolders(usage: NodeUsageView, entries: readonly PromiseEn
     ...usage,
     containers: usage.containers.filter(({ id }) => !idStarts.some((one) => id.startsWith(one))),
   };
+}
+
+/** Adds the requests of the deployments that this node leads. */
+export function withTraffic(usage: NodeUsageView, members: readonly CohortMember[]): NodeUsageView {
+  const traffic = members.flatMap((member) => {
+    const { namespace, name } = member.record;
+    const figures = member.state?.spec.programs && member.isCurrentLeader && member.leaderFacts.traffic;
+    return figures ? { namespace, name, ...figures } : [];
+  });
+  return traffic.length === 0 ? usage : { ...usage, traffic };
 }
 
 /** Returns undefined for a container that belongs to no deployment. */

@@ -117,7 +117,8 @@ async function nodesOf({ deployments }: ListingPorts, namespace: string, name?: 
   if (name === undefined)
     return (await deployments.list(namespace)).flatMap((one) => {
       if (!isKnown(one)) throw new ProblemError(unknownProblem(one, "its nodes cannot be listed"));
-      return one.replicas.map(({ node }) => node);
+      // Only the leader has the figures of the requests.
+      return one.replicas.map(({ node }) => node).concat((one.traffic && one.steward) ?? []);
     });
   const view = await deployments.inspect({ namespace, name });
   if (!view.ok) throw new ProblemError(view.error);

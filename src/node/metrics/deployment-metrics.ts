@@ -7,7 +7,8 @@ import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { hasFailed } from "../../model/jobs/job-problems.ts";
 import type { Run } from "../../model/jobs/job.ts";
-import type { RunWait } from "../../model/jobs/run-wait.ts";
+import type { LeaderFacts } from "../../core/cohort/machine.ts";
+import type { Traffic } from "../../model/ingress/traffic.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import { withProblems, type DiagnosedDeployment } from "../../model/problems/diagnosis.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
@@ -23,7 +24,7 @@ interface Cohort {
   readonly state: CohortState | undefined;
   readonly isLeader: boolean;
   readonly leader: NodeId | undefined;
-  readonly wait?: RunWait | undefined;
+  readonly leaderFacts: LeaderFacts;
 }
 
 export function deploymentMetrics(
@@ -31,14 +32,14 @@ export function deploymentMetrics(
   fleet: FleetView,
   nowMs: number,
 ): readonly MetricFamily[] {
-  const all = cohorts.flatMap(({ state, isLeader, leader, wait }) => {
+  const all = cohorts.flatMap(({ state, isLeader, leader, leaderFacts }) => {
     if (state?.status !== "active" || (!isLeader && leader !== undefined)) return [];
     const freshness = {
       source: isLeader ? "steward" : "member",
       node: leader ?? "",
       index: state.index,
     } as const;
-    const view = withProblems(deploymentView(state, fleet, leader, freshness, { wait }), { nowMs });
+    const view = withProblems(deploymentView(state, fleet, leader, freshness, leaderFacts), { nowMs });
     return { ...view, runs: state.job?.runs ?? [] };
   });
   // The two `last_..._timestamp` metrics can be computed from the run history, because the history always
@@ -69,6 +70,7 @@ export function deploymentMetrics(
     ),
     severityMetric(all, fleet),
     ...copiesMetrics(all),
+    ...trafficMetrics(all),
     lastRunTimestamp(
       "muster_job_last_success_timestamp_seconds",
       "Time when a job's last successful run finished; 0 if there is none.",
@@ -156,6 +158,21 @@ function replicaCounts(views: readonly DiagnosedDeployment[]): readonly MetricFa
       "Replicas that are asleep or waking. These replicas also count as running.",
       ({ replicas }) => replicas.filter(isAsleepOrWaking).length,
     ),
+  ];
+}
+
+function trafficMetrics(views: readonly DiagnosedDeployment[]): readonly MetricFamily[] {
+  const gauge = (name: string, what: string, field: keyof Traffic, unit = 1): MetricFamily =>
+    gaugeOver(views.filter(({ traffic }) => traffic?.[field] !== undefined))(
+      name,
+      `${what}, on all ingress machines over the last minute.`,
+      ({ traffic }) => (traffic?.[field] ?? 0) / unit,
+    );
+  return [
+    gauge("muster_deployment_requests_per_second", "Requests", "requestsPerSecond"),
+    gauge("muster_deployment_errors_per_second", "Server errors", "errorsPerSecond"),
+    gauge("muster_deployment_latency_median_seconds", "Median latency", "medianMs", 1_000),
+    gauge("muster_deployment_latency_p95_seconds", "95th percentile of the latency", "p95Ms", 1_000),
   ];
 }
 

@@ -18,6 +18,9 @@ import { documentViewOf, storedDocumentOf } from "../../model/storage/document-c
 import { versionTag } from "../../model/deployment/spec-version.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
 
+/** The other facts change too often for a watch. */
+type WatchedFacts = Pick<LeaderFacts, "isOnFirstTrial" | "wait" | "failingPercent">;
+
 /** Returns a short hash that is the same on all nodes for equal values. */
 export function digestOf(value: object): string {
   return sha256Hex(canonicalJson(value)).slice(0, 12);
@@ -26,11 +29,7 @@ export function digestOf(value: object): string {
 export function statusUpdateOf(
   state: CohortState,
   fleet: FleetView,
-  {
-    node,
-    isLeader,
-    ...facts
-  }: { readonly node: NodeId; readonly isLeader: boolean } & Pick<LeaderFacts, "isOnFirstTrial" | "wait">,
+  { node, isLeader, ...facts }: { readonly node: NodeId; readonly isLeader: boolean } & WatchedFacts,
   keyedHash: (text: string) => string,
 ): StatusUpdate {
   const { group, index, historyCount } = state;

@@ -179,14 +179,13 @@ export class StatusPublisher {
     const isDeleted = state.status === "deleted";
     const isLeader = member.isCurrentLeader && !isDeleted;
     if (!isLeader && !isDeleted && !(wasLeaderless && isLeaderless(member))) return undefined;
-    const { isOnFirstTrial, wait } = member;
-    // The end of a first version's trial, and a job's wait, change the status but not the state.
-    const isCacheable = !isOnFirstTrial && wait === undefined;
+    const { isOnFirstTrial, wait, failingPercent } = member;
+    const facts = { node: peers.self, isLeader, isOnFirstTrial, wait, failingPercent };
+    // These facts change the status but not the state.
+    const isCacheable = !isOnFirstTrial && wait === undefined && failingPercent === undefined;
     const cache = isCacheable ? this.#cache.get(state) : undefined;
     const statusUpdate =
-      cache?.isSteward === isLeader
-        ? cache
-        : statusUpdateOf(state, view, { node: peers.self, isLeader, isOnFirstTrial, wait }, seal.keyedHash);
+      cache?.isSteward === isLeader ? cache : statusUpdateOf(state, view, facts, seal.keyedHash);
     if (isCacheable) this.#cache.set(state, statusUpdate);
     return statusUpdate;
   }

@@ -201,10 +201,11 @@ export class WatchDriver {
   }
 
   #holders(): ReadonlySet<string> {
-    const replicas = this.#machine.deployments().flatMap(({ shown }) => shown?.is.replicas ?? []);
-    return new Set(
-      [...new Set([this.#ports.peers.self, ...replicas.map(({ node }) => node)])].slice(0, sourcesMax),
-    );
+    const views = this.#machine.deployments().flatMap(({ shown }) => shown?.is ?? []);
+    const holders = views.flatMap(({ replicas }) => replicas.map(({ node }) => node));
+    // The leader of a deployment with hosts has the figures of its requests.
+    const leaders = views.flatMap(({ programs, steward }) => (programs && steward) ?? []);
+    return new Set([...new Set([this.#ports.peers.self, ...holders, ...leaders])].slice(0, sourcesMax));
   }
 
   /** Without this lookup, a far machine would be shown as alive until the next poll, after its replicas moved. */

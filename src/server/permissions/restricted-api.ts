@@ -4,6 +4,7 @@
  * explicitly, so that a new API method causes a compile error until it gets an access rule here.
  * Afterwards, `redact.ts` removes passwords and the names of other namespaces from all responses.
  */
+import { usageIn } from "../../model/usage/usage.ts";
 import type { ContainersApi } from "../../api/containers.ts";
 import type { DeploymentKey, DeploymentsApi } from "../../api/deployments.ts";
 import type { FleetApi } from "../../api/fleet.ts";
@@ -161,11 +162,7 @@ function containersFor(node: NodeApi, caller: Caller): ContainersApi {
     async usage(scope, selection) {
       // `muster stats` shows another team's namespace as empty, and exits with 0.
       if (!isAllowed(caller, "look", selection?.namespace)) return { nodes: [], unreachable: [] };
-      const { nodes, ...rest } = await api.usage(scope, selection);
-      return {
-        ...rest,
-        nodes: nodes.map((node) => ({ ...node, containers: inCallerNamespaces(caller, node.containers) })),
-      };
+      return usageIn(await api.usage(scope, selection), (namespace) => isAllowed(caller, "look", namespace));
     },
     async pastUsage(query) {
       requirePermission(caller, "look", query.namespace);

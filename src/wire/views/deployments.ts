@@ -293,6 +293,13 @@ function scaleViewOf(is: ViewRules) {
   });
 }
 
+export const trafficEntries = {
+  requestsPerSecond: v.number(),
+  errorsPerSecond: v.number(),
+  medianMs: optional(v.number()),
+  p95Ms: optional(v.number()),
+};
+
 export function deploymentFieldsOf(is: ViewRules) {
   return {
     id: text,
@@ -337,6 +344,10 @@ export function deploymentFieldsOf(is: ViewRules) {
     ),
     job: optional(jobViewOf(is)),
     scale: optional(scaleViewOf(is)),
+    traffic: optional(
+      described(is.object(trafficEntries), "The last minute's requests at the ingress. Absent in a watch."),
+    ),
+    failingPercent: optional(described(is.count, "Set while requests keep failing: their share, rounded.")),
     isUnconfirmed: optional(described(v.literal(true), "An ingress has not confirmed the restrictions yet.")),
     conflicts: optional(
       described(

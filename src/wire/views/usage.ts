@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import type { NodeUsageView } from "../../model/usage/usage.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
-import { peerViewRules } from "./deployments.ts";
+import { peerViewRules, trafficEntries } from "./deployments.ts";
 import { awakeKinds, sleepStatuses } from "../../model/deployment/sleep.ts";
 import type { ViewRules } from "./view-rules.ts";
 
@@ -51,6 +51,7 @@ export function nodeUsageViewOf(is: ViewRules): Checked<NodeUsageView> {
         sentBytes: is.count,
       }),
     ),
+    traffic: v.exactOptional(v.array(is.object({ namespace: text, name: text, ...trafficEntries }))),
   } satisfies FieldsOf<NodeUsageView>);
 }
 

@@ -25,11 +25,12 @@ const errorsMin = 5;
 export class TrafficMeter {
   /** The periods that had requests, oldest first. */
   #periods: Period[] = [];
-  #isFailing = false;
+  #failingPercent: number | undefined;
   #deadline: Instant | undefined;
 
-  get isFailing(): boolean {
-    return this.#isFailing;
+  /** The share of errors in the last two periods, in steps of 10. Undefined unless requests keep failing. */
+  get failingPercent(): number | undefined {
+    return this.#failingPercent;
   }
 
   deadline(): Instant | undefined {
@@ -55,9 +56,15 @@ export class TrafficMeter {
     const ended = this.#periods.filter(({ startAt }) => now >= startAt + periodMs).slice(-3);
     const isAbove = (share: number) => (one: RequestCounts) => one.errors >= share * one.requests;
     // The problem ends at a lower share than it begins, so that it does not come and go.
-    this.#isFailing = this.#isFailing
+    const isFailing = this.#failingPercent
       ? ended.slice(-2).some(isAbove(failingShare / 2))
       : ended.length === 3 && ended.every(isAbove(failingShare)) && sumOf(ended).errors >= errorsMin;
+    const { requests, errors } = sumOf(ended.slice(-2));
+    const percent = Math.max(10, (100 * errors) / requests);
+    // Each change goes to all watches, so noise of less than a step changes nothing.
+    if (!isFailing) this.#failingPercent = undefined;
+    else if (Math.abs(percent - (this.#failingPercent ?? 0)) >= 10)
+      this.#failingPercent = 10 * Math.round(percent / 10);
     this.#deadline = this.#periods
       .flatMap(({ startAt }) => [startAt + periodMs, startAt + windowMs])
       .filter((at) => at > now)
@@ -75,7 +82,6 @@ export class TrafficMeter {
       requestsPerSecond: Number((requests / seconds).toPrecision(3)),
       errorsPerSecond: Number((errors / seconds).toPrecision(3)),
       ...omitUndefined({ medianMs: quantileOf(latencies, 0.5), p95Ms: quantileOf(latencies, 0.95) }),
-      ...(this.#isFailing && { isFailing: true }),
     };
   }
 }

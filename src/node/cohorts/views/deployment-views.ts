@@ -238,7 +238,15 @@ export function deploymentView(
   fleet: FleetView,
   leader: NodeId | undefined,
   freshness: Freshness,
-  { loadPercent, imageCopies, wait, isOnFirstTrial = false, trialsLeftMs }: LeaderFacts = {},
+  {
+    loadPercent,
+    imageCopies,
+    wait,
+    isOnFirstTrial = false,
+    trialsLeftMs,
+    traffic,
+    failingPercent,
+  }: LeaderFacts = {},
 ): DeploymentView {
   const promises = [...state.promises.values()];
   const { obstacles, helps } = state.unplaced;
@@ -270,7 +278,7 @@ export function deploymentView(
       nameOf: (node) => nodeNameOf(fleet, node),
       isUp: (node) => mayRespond(fleet, node),
     }),
-    ...omitUndefined({ imageCopies, wait, conflicts: state.conflicts }),
+    ...omitUndefined({ imageCopies, wait, traffic, failingPercent, conflicts: state.conflicts }),
     ...(state.unconfirmedIndex !== undefined && { isUnconfirmed: true }),
     unplaced: state.unplaced.reasons,
     ...(obstacles === undefined ? {} : { obstacles, why: unschedulableReasonsOf(state, obstacles, fleet) }),
