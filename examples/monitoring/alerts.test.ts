@@ -80,6 +80,14 @@ const stories: Readonly<Record<string, Timeline>> = {
     },
     fires: { BackupsEnded: [3, 12] },
   },
+  "ready replicas fail all requests from minute 1": {
+    series: {
+      [well]: "1x3 0x80",
+      [health("down", "deployment:shop/web")]: "_x4 1x80",
+      [problem("requests-failing", "attention")]: "_x4 1x80",
+    },
+    fires: { RequestsFailing: [1, 20] },
+  },
   "a machine reboots, and its deployment fails over": {
     series: {
       [up("n2")]: "1x7 0x2 1x80",

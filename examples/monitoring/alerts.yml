@@ -119,12 +119,18 @@ groups:
           # The cause is not a label, because a changed label would resolve the alert.
           cause: '{{ with printf "muster_deployment_health{namespace=%q,deployment=%q}" $labels.namespace $labels.deployment | query }}{{ first . | label "cause" }}{{ end }}'
           summary: "{{ $labels.namespace }}/{{ $labels.deployment }} is down, because no replica is ready: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
+      - alert: MusterRequestsFailing
+        # The agent has already waited before it sets the problem. The window bridges a change of the leader.
+        expr: max by (namespace, deployment) (max_over_time(muster_deployment_troubles{kind="requests-failing"}[1m]))
+        labels: { severity: critical }
+        annotations:
+          summary: "Requests to {{ $labels.namespace }}/{{ $labels.deployment }} keep failing: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
       - alert: MusterDeploymentUnwell
         # A single restart or limit hit counts as a problem for at most ten minutes. This alert is suppressed if a more specific one fires.
         expr: |
           min by (namespace, deployment) (min_over_time(muster_deployment_well[1m])) == 0
             unless on (namespace, deployment)
-              ALERTS{alertstate="firing", alertname=~"MusterDeployment(NeedsPerson|Down|NoSteward)|MusterCrashLoop|MusterJob(Failed|Missed)"}
+              ALERTS{alertstate="firing", alertname=~"MusterDeployment(NeedsPerson|Down|NoSteward)|MusterCrashLoop|MusterRequestsFailing|MusterJob(Failed|Missed)"}
             unless on (namespace, deployment) (
               (max_over_time(muster_deployment_reported_problem[1m]) or max_over_time(muster_deployment_troubles{kind="one-copy"}[1m]))
                 unless on (namespace, deployment) max_over_time(muster_deployment_troubles{kind!~"reported|one-copy", needs!="time"}[1m])

@@ -37,6 +37,11 @@ export function formatElapsed(ms: number): string {
   return seconds < 120 ? `${seconds} s` : `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
 }
 
+/** Formats a response time, such as `12 ms` or `1.5 s`. */
+export function formatLatency(ms: number): string {
+  return ms < 1_000 ? `${ms} ms` : `${(ms / 1_000).toFixed(1)} s`;
+}
+
 /** Formats a time offset in seconds, such as `+0.32`. */
 export function formatOffset(ms: number): string {
   return `+${(ms / 1000).toFixed(2)}`;

@@ -1,4 +1,6 @@
 import { formatBytes } from "../../format/bytes.ts";
+import { formatTraffic, trafficTitles } from "../../format/traffic.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
@@ -40,8 +42,16 @@ export function registerStats(program: Program, context: CliContext): void {
       const { terminal } = context.console;
       const isLive = follow && terminal !== undefined && flags.json !== true;
       for await (const reading of rates) {
-        const wanted = { ...reading, containers: reading.containers.filter(isWanted) };
-        const text = flags.json === true ? `${JSON.stringify(wanted.containers)}\n` : formatStats(wanted);
+        // One node has the requests only of the deployments that it leads.
+        const traffic: Rates["traffic"] = options.node === true ? new Map() : reading.traffic;
+        const containers = reading.containers
+          .filter(isWanted)
+          .map((one) => ({ ...one, traffic: traffic.get(deploymentName(one)) }));
+        const busy = [...traffic].filter(([one]) =>
+          target ? one === deploymentName(target.key) : isAll || one.startsWith(`${namespace}/`),
+        );
+        const wanted = { ...reading, containers, traffic: new Map(busy) };
+        const text = flags.json === true ? `${JSON.stringify(containers)}\n` : formatStats(wanted);
         await context.console.write(isLive ? redraw(text, terminal.size()) : text);
         if (!follow && flags.json !== true && wanted.containers.length + wanted.unreachable.length === 0)
           await context.console.writeError("note: no matching container is running\n");
@@ -57,7 +67,7 @@ function isOf(one: ContainerRate, { key, replica }: Target): boolean {
   );
 }
 
-function formatStats({ containers, unreachable }: Rates): string {
+function formatStats({ containers, traffic, unreachable }: Rates): string {
   const spansNamespaces = containers.some(({ namespace }) => namespace !== containers[0]?.namespace);
   const table = formatTable(
     [
@@ -92,7 +102,11 @@ function formatStats({ containers, unreachable }: Rates): string {
       ),
     ]),
   );
-  return table + formatMissing(unreachable);
+  const titles = ["DEPLOYMENT", ...trafficTitles.map((title) => title.toUpperCase())];
+  const rows = [...traffic]
+    .toSorted(([a], [b]) => (a < b ? -1 : 1))
+    .map(([name, figures]) => [name, ...formatTraffic(figures)]);
+  return table + (rows.length === 0 ? "" : `\n${formatTable(titles, rows)}`) + formatMissing(unreachable);
 }
 
 /** Formats CPU usage as a percentage of one core. */

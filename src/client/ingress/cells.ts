@@ -1,7 +1,7 @@
 /** Formats the table of ingress hosts for the CLI and both dashboards. */
 import { joined } from "../../format/counting.ts";
 import type { Counters } from "../../model/ingress/status.ts";
-import { formatAge } from "../../format/duration.ts";
+import { formatAge, formatLatency } from "../../format/duration.ts";
 import type { Certificate, NameRow } from "./overview.ts";
 
 export const counterTitles = ["Requests", "4xx", "Errors", "Mean", "Longest", "Abandoned"] as const;
@@ -54,8 +54,7 @@ export function formatCounters(counters: Counters | undefined): readonly string[
   const { requests, clientErrors, errors, abandoned, meanMs, longestMs } = counters;
   // HAProxy records no time for a request that was abandoned before its response began.
   const isUnmeasured = longestMs === 0 && requests <= (abandoned ?? 0);
-  const time = (ms: number): string =>
-    isUnmeasured ? "" : ms < 1_000 ? `${ms} ms` : `${(ms / 1_000).toFixed(1)} s`;
+  const time = (ms: number): string => (isUnmeasured ? "" : formatLatency(ms));
   return [`${requests}`, `${clientErrors}`, `${errors}`, time(meanMs), time(longestMs), `${abandoned ?? ""}`];
 }
 

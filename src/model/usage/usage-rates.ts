@@ -1,4 +1,6 @@
 /** Computes usage rates from two readings of the counters. Performs no I/O. */
+import type { DeploymentName } from "../ids.ts";
+import type { Traffic } from "../ingress/traffic.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import {
   cpuPeriodMicros,
@@ -42,13 +44,16 @@ export interface NodeRate {
 export interface Rates {
   readonly nodes: readonly NodeRate[];
   readonly containers: readonly ContainerRate[];
+  readonly traffic: ReadonlyMap<DeploymentName, Traffic>;
   readonly unreachable: readonly string[];
 }
 
 export function ratesBetween(before: UsageView, after: UsageView): Rates {
   const earlier = new Map(before.nodes.map((node) => [node.node, node]));
   const pairs = after.nodes.map((node) => ({ node, first: earlier.get(node.node) }));
+  const traffic = after.nodes.flatMap((node) => node.traffic ?? []);
   return {
+    traffic: new Map(traffic.map(({ namespace, name, ...figures }) => [`${namespace}/${name}`, figures])),
     nodes: pairs.map(({ node, first }) => nodeRate(node, first)),
     containers: pairs.flatMap(({ node, first }) => {
       const known = new Map(first?.containers.map((one) => [one.id, one]));

@@ -32,6 +32,7 @@ import {
   sleepStateOf,
   formatPhaseAge,
 } from "../../../format/sleep-status.ts";
+import { formatTraffic } from "../../../format/traffic.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
 import { displayedCopies, formatCopies } from "../../../format/copies-status.ts";
 import { needs, type Need, type DeploymentProblem } from "../../../model/problems/deployment-problem.ts";
@@ -88,6 +89,8 @@ export interface DeploymentRow extends ResourceUsage {
   readonly ports: readonly string[];
   /** The deployment's ingress hosts. */
   readonly names: readonly NameRow[];
+  /** The figures of the last minute's requests, in the order of `trafficTitles`. Empty without requests. */
+  readonly traffic: readonly string[];
   /** Labels such as `tier=web`. */
   readonly labels: readonly string[];
   /**
@@ -211,6 +214,7 @@ export function deploymentRow(
     volume === undefined
       ? replicas.flatMap((one) => (one.assessment === "broken" ? [] : one.nodeName))
       : (is?.copies ?? []).flatMap(availableCopies).map(({ nodeName }) => sanitize(nodeName));
+  const traffic = state.rates?.traffic.get(name);
   const held = Map.groupBy(replicas, ({ node }) => node);
   return {
     name,
@@ -252,6 +256,7 @@ export function deploymentRow(
     images: volume === undefined ? (is?.images ?? []).map(sanitize) : [],
     ports: is === undefined ? [] : formatPublishedPorts(is, is.replicas).map(sanitize),
     names: [],
+    traffic: traffic === undefined ? [] : formatTraffic(traffic),
     labels: Object.entries(is?.labels ?? {}).map((pair) => pair.map(sanitize).join("=")),
     on: [...new Set(on)].toSorted(byName),
     leader,

@@ -3,6 +3,7 @@ import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
+import { trafficTitles } from "../../../../format/traffic.ts";
 import type { Incident } from "../../../../format/timeline/incident.ts";
 import type { SuggestedFix } from "../../../../format/deployment-status.ts";
 import { type DeploymentRow, type ProblemRow, mountedVolumes } from "../../state/deployment-row.ts";
@@ -89,6 +90,11 @@ function factLines({ fleet }: State, row: DeploymentRow, columns: number): reado
     ...fact(
       "hosts",
       names.map(({ name }) => name),
+      columns,
+    ),
+    ...fact(
+      "traffic",
+      row.traffic.map((text, at) => `${text} ${trafficTitles[at]}`),
       columns,
     ),
     ...fact("volumes", mountedVolumes(row), columns),

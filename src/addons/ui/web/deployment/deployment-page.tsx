@@ -1,5 +1,6 @@
 /** The page of one deployment: its problems, followed by its overview, its logs or a shell. */
 import { formatSeverity } from "../../../../format/health.ts";
+import { trafficTitles } from "../../../../format/traffic.ts";
 import { formatRunState } from "../../state/run-state.ts";
 import { seriousProblemsOf, type DeploymentRow } from "../../state/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
@@ -189,6 +190,18 @@ function Overview({ live: { state, viewModel }, row }: Omit<Props, "route">) {
   const shown = row.problems.map(({ what }) => what);
   return (
     <>
+      {row.traffic.length > 0 && (
+        <section>
+          <h2>Requests in the last minute</h2>
+          <p class="traffic">
+            {row.traffic.map((text, at) => (
+              <span key={at}>
+                <b>{text}</b> <small>{trafficTitles[at]}</small>
+              </span>
+            ))}
+          </p>
+        </section>
+      )}
       <div class="two">
         {row.job !== undefined && <Runs job={row.job} />}
         {(row.job === undefined || row.replicas.length > 0) && (
