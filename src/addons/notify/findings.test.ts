@@ -57,9 +57,10 @@ test("the backups of a stopped add-on are reported once they are overdue", async
       state.apply(line);
       if ("synced" in line) break;
     }
-    await readStoppedBackups(client, state);
     const findingAt = (nowMs: number) => findingsOf(state, nowMs, () => 0).get("default/backup");
     expect(findingAt(999)?.state).toBe("unsettled");
+    await readStoppedBackups(client, state);
+    expect(findingAt(999)).toMatchObject({ state: "well", headline: "default/backup was stopped" });
     expect(findingAt(1_000)).toMatchObject({
       state: "unwell",
       headline: "default/backup is stopped, and these backups are overdue: default/db",

@@ -17,7 +17,7 @@ import type { DeploymentProblem } from "../../model/problems/deployment-problem.
 import { mayBeRebooting } from "../../model/fleet/maintenance.ts";
 import { isHolderName, formatName } from "../../format/volume-names.ts";
 import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
-import { isOverdue, type BackupStatus } from "../../client/queries/backup-status.ts";
+import { isOverdue } from "../../client/queries/backup-status.ts";
 import { shortList } from "../../model/short-list.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
 import { commandOf } from "../../model/problems/advice-text.ts";
@@ -56,6 +56,8 @@ export interface Finding {
    * is over before the notification is sent.
    */
   readonly isIncident: boolean;
+  /** Set if the subject of an alert no longer exists. */
+  readonly isGone?: true;
   readonly headline: string;
   readonly details: readonly string[];
   /** Set for a deployment or a volume. */
@@ -79,6 +81,10 @@ export const backgroundMark = "reported ";
 /** Marks a deployment whose only problem is a dependency. */
 export const dependencyMark = `${backgroundMark}dependency`;
 
+export const requestsMark = `${backgroundMark}requests-failing`;
+
+const noProblem = { marks: [], isIncident: false, details: [] } as const;
+
 /** Prefix of a store's key among the findings, because a deployment may have the same name. */
 export const storeSubjectPrefix = "store ";
 
@@ -96,14 +102,10 @@ export function findingsOf(
     const { name, view } = rated;
     if (view?.outline.isOneOff === true) continue;
     const own = deploymentFinding(rated);
-    const finding =
-      own.state === "well" && state.isStoppedBackup(name)
-        ? withOverdue(own, state.stoppedBackups.get(name), nowMs)
-        : own;
-    found.set(
-      name,
-      (view === undefined ? isHolderName(name) : view.outline.isHolder) ? asVolumeFinding(finding) : finding,
-    );
+    if (own.state !== "unwell" && view?.status !== "active") continue;
+    const one = own.state === "well" && state.isStoppedBackup(name) ? withOverdue(own, state, nowMs) : own;
+    const isVolume = view === undefined ? isHolderName(name) : view.outline.isHolder;
+    found.set(name, isVolume ? asVolumeFinding(one) : one);
   }
   const deaths = [...state.histories.values()].flatMap((history) => history.filter(isDeath));
   const byNode = Map.groupBy(deaths, ({ node }) => node);
@@ -116,11 +118,11 @@ export function findingsOf(
       machine.id,
       nodeFinding(machine, [...new Set(newDeaths.map(({ deployment }) => deployment))], nowMs),
     );
+    if (machine.status === "left") continue;
     for (const topic of topics) found.set(`${topic} ${machine.id}`, warningFinding(machine, topic));
   }
   for (const store of state.stores ?? [])
     found.set(storeSubjectPrefix + storeName(store), storeFinding(store));
-  // The finding vanishes without a message, because only a user resumes the backups or accepts their end.
   for (const ended of state.endedBackups) {
     const [name, { what, next }] = [storeName(ended.addOn), formatEndedBackups(ended)];
     found.set(`${storeSubjectPrefix}${name} backups`, {
@@ -134,6 +136,20 @@ export function findingsOf(
     });
   }
   return found;
+}
+
+/** Returns the finding that resolves an alert whose subject `findingsOf` no longer has. */
+export function goneFinding(subject: string, nodeName: string | undefined, state: FleetState): Finding {
+  const [first = "", key = first, backups] = subject.split(" ");
+  const name = nodeName ?? key;
+  const gone = { ...noProblem, name, state: "well", isIncident: true, isGone: true } as const;
+  const left = state.fleetSize === undefined ? "was removed from the fleet" : "has no known problem";
+  if (!key.includes("/")) return { ...gone, about: "machine", headline: `${name} ${left}` };
+  const end = state.isWanted(name) ? "was deleted" : "is no longer monitored";
+  if (backups) return { ...gone, about: "store", headline: `the ended backups of ${name} need no action` };
+  if (name !== subject) return { ...gone, about: "store", headline: `the store ${name} ${end}` };
+  const finding = { ...gone, about: "deployment", headline: `${formatName(name)} ${end}` } as const;
+  return isHolderName(name) ? asVolumeFinding(finding) : finding;
 }
 
 /** Rates the deployments of the reported namespaces. */
@@ -168,7 +184,7 @@ function topicOf(warning: ResourceWarning): Topic {
 /** The topics are separate findings, so that lasting saturation does not hide a disk that fills again. */
 function warningFinding({ name, status, warnings = [] }: NodeView, topic: Topic): Finding {
   const own = warnings.filter((one) => topicOf(one) === topic);
-  const plain = { about: "machine", name, marks: [], isIncident: false, details: [] } as const;
+  const plain = { ...noProblem, about: "machine", name } as const;
   const [first, ...rest] = own.map((one) => formatNodeWarning(name, one));
   const headline = {
     disk: `the disks of ${name} have room again`,
@@ -186,40 +202,33 @@ function warningFinding({ name, status, warnings = [] }: NodeView, topic: Topic)
   return { ...plain, state: "unwell", marks: own.map(warningKey), headline: first.what, details: lines };
 }
 
-/** A stop must not look like the recovery from a failed backup, so the add-on is never `well`. */
-function withOverdue(finding: Finding, status: BackupStatus | undefined, nowMs: number): Finding {
-  const overdue = status?.data.filter((entry) => isOverdue(entry, nowMs)) ?? [];
-  if (overdue.length === 0) return { ...finding, state: "unsettled" };
-  const { name: deployment } = finding;
-  return {
-    ...finding,
-    state: "unwell",
-    marks: [`${backgroundMark}stopped`],
-    headline: `${deployment} is stopped, and these backups are overdue: ${shortList(
-      overdue.map(({ of }) => formatData(of)),
-      8,
-    )}`,
-    details: [`next: ${commandOf({ kind: "scale", deployment, replicas: 1 })}`],
-  };
+/** Adds the overdue backups to the finding of a stopped backup add-on. */
+function withOverdue(finding: Finding, { stoppedBackups }: FleetState, nowMs: number): Finding {
+  const { name } = finding;
+  const overdue = stoppedBackups.get(name)?.data.filter((entry) => isOverdue(entry, nowMs)) ?? [];
+  if (overdue.length === 0) return stoppedBackups.has(name) ? finding : { ...finding, state: "unsettled" };
+  const data = overdue.map(({ of }) => formatData(of));
+  const headline = `${name} is stopped, and these backups are overdue: ${shortList(data, 8)}`;
+  const details = [`next: ${commandOf({ kind: "scale", deployment: name, replicas: 1 })}`];
+  return { ...finding, state: "unwell", marks: [`${backgroundMark}stopped`], headline, details };
 }
 
 function asVolumeFinding({ name, ...finding }: Finding): Finding {
   const [namespace, holder = ""] = name.split("/");
-  return {
-    ...finding,
-    about: "volume",
-    name: `${namespace}/${volumeOfHolderName(holder)}`,
-  };
+  return { ...finding, about: "volume", name: `${namespace}/${volumeOfHolderName(holder)}` };
 }
 
 function storeFinding(store: StoreView): Finding {
   const name = storeName(store);
-  const plain = { about: "store", name, marks: [], isIncident: false, details: [] } as const;
+  const plain = { ...noProblem, about: "store", name } as const;
   const headline = formatMissingVoters([store]);
   return headline === undefined
     ? { ...plain, state: "well", headline: `the store ${name} has enough voters again` }
     : { ...plain, state: "unwell", marks: ["voters"], headline, details: [`next: ${missingVotersAdvice}`] };
 }
+
+/** The leader reports failing requests only after they have lasted, so they need no further wait. */
+const incidents = ["run-failed", "run-missed", "version-failed", "requests-failing"];
 
 function deploymentFinding(rated: RatedDeployment): Finding {
   const { name: deployment, problems: all, health } = rated;
@@ -227,25 +236,13 @@ function deploymentFinding(rated: RatedDeployment): Finding {
   const serious = problems.filter(
     (one) => one.needs !== "time" && !(one.kind === "restarted" && one.restarts < restartsReportedMin),
   );
-  const plain = {
-    about: "deployment",
-    name: deployment,
-    health,
-    marks: [],
-    isIncident: false,
-    details: [],
-  } as const;
+  const plain = { ...noProblem, about: "deployment", name: deployment, health } as const;
   const [first, ...rest] = details(serious, (one) => formatPlainSymptom(one, deployment));
   const subject = formatName(deployment);
   const isOut = health.severity === "down" || health.severity === "unknown";
   const blocked = isOut ? formatBlocked(health) : undefined;
   if (first === undefined && blocked !== undefined)
-    return {
-      ...plain,
-      state: "unwell",
-      marks: [dependencyMark],
-      headline: `${subject} ${blocked}`,
-    };
+    return { ...plain, state: "unwell", marks: [dependencyMark], headline: `${subject} ${blocked}` };
   if (first === undefined)
     return {
       ...plain,
@@ -259,7 +256,7 @@ function deploymentFinding(rated: RatedDeployment): Finding {
     ...plain,
     state: "unwell",
     marks: [...new Set(serious.flatMap(marksOf))],
-    isIncident: serious.some(({ kind }) => ["run-failed", "run-missed", "version-failed"].includes(kind)),
+    isIncident: serious.some(({ kind }) => incidents.includes(kind)),
     headline: blocked === undefined ? `${subject}: ${first.what}` : `${subject} ${blocked}`,
     details: [
       ...(blocked === undefined ? [] : [first.what]),
@@ -290,6 +287,7 @@ function marksOf(problem: DeploymentProblem): string | readonly string[] {
   if (problem.kind === "volume-warning" && problem.warning === "full")
     return [`${backgroundMark}volume full`, `${backgroundMark}volume-nearly-full`];
   if (problem.kind === "run-failed" || problem.kind === "run-missed") return `run ${problem.number}`;
+  if (problem.kind === "requests-failing") return requestsMark;
   if (problem.kind === "reported") return `${backgroundMark}${problem.id}`;
   if (problem.kind === "version-failed") return `version ${problem.version}`;
   if (problem.kind === "volume-warning") return `${backgroundMark}volume ${problem.warning}`;
@@ -312,7 +310,7 @@ export const death = { state: "unwell", marks: ["dead"], isIncident: true } as c
 
 function nodeFinding(node: NodeView, affected: readonly DeploymentName[], nowMs: number): Finding {
   const { name, status, condition } = node;
-  const plain = { about: "machine", name, marks: [], isIncident: false, details: [], hit: affected } as const;
+  const plain = { ...noProblem, about: "machine", name, hit: affected } as const;
   if (status === "dead" && node.isShuttingDown === true) {
     const headline = `${name} has shut down, and has not come back`;
     return mayBeRebooting(node, nowMs)

@@ -26,7 +26,7 @@ export class FleetState {
   /** Undefined until the first poll. */
   stores: readonly StoreView[] | undefined;
   endedBackups: readonly EndedBackups[] = [];
-  readonly stoppedBackups = new Map<DeploymentName, BackupStatus>();
+  readonly stoppedBackups = new Map<DeploymentName, BackupStatus | undefined>();
   fleetSize: number | undefined;
   readonly #namespaces: readonly string[] | undefined;
 
@@ -38,23 +38,22 @@ export class FleetState {
   apply(line: WatchLine | StoresLine): void {
     if ("synced" in line) {
       this.unfiltered.unsure = new Set(line.unsure);
-      this.unsure = new Set(line.unsure.filter((name) => this.#isWanted(name)));
+      this.unsure = new Set(line.unsure.filter((name) => this.isWanted(name)));
     } else if ("stores" in line) {
-      this.stores = line.stores.filter((store) => this.#isWanted(storeName(store)));
-      this.endedBackups = line.endedBackups?.filter(({ addOn }) => this.#isWanted(storeName(addOn))) ?? [];
+      this.stores = line.stores.filter((store) => this.isWanted(storeName(store)));
+      this.endedBackups = line.endedBackups?.filter(({ addOn }) => this.isWanted(storeName(addOn))) ?? [];
     } else if ("node" in line) {
       this.fleetSize = line.fleetSize;
+      for (const { id, name } of this.machines.values()) if (name === line.node) this.machines.delete(id);
       if ("is" in line) this.machines.set(line.is.id, line.is);
-      else
-        for (const { id, name } of this.machines.values()) if (name === line.node) this.machines.delete(id);
     } else if ("deployment" in line) {
       for (const table of [
         this.unfiltered.deployments,
-        ...(this.#isWanted(line.deployment) ? [this.deployments] : []),
+        ...(this.isWanted(line.deployment) ? [this.deployments] : []),
       ])
         if ("is" in line) table.set(line.deployment, line.is);
         else table.delete(line.deployment);
-    } else if ("event" in line && this.#isWanted(line.event)) {
+    } else if ("event" in line && this.isWanted(line.event)) {
       if ("gone" in line) this.histories.delete(line.event);
       if (!("is" in line)) return;
       const history = this.histories.get(line.event) ?? [];
@@ -68,7 +67,7 @@ export class FleetState {
     return view?.status === "active" && view.desired === 0 && view.labels["muster.program"] === "backup";
   }
 
-  #isWanted(name: DeploymentName): boolean {
+  isWanted(name: DeploymentName): boolean {
     return this.#namespaces?.some((namespace) => name.startsWith(`${namespace}/`)) ?? true;
   }
 }

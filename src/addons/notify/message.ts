@@ -9,9 +9,12 @@ import { causeKey, severities, worstOf, type Health, type Severity } from "../..
 
 /** Only a failure of a deployment or a volume has `serving` and `cause`. */
 export interface Item extends Partial<Omit<Health, "blockedBy">> {
+  /** Identifies an alert. Its updates and its resolution have the same key. */
+  readonly key: string;
   readonly about: "machine" | "deployment" | "volume" | "store" | "fleet";
   readonly name: string;
   readonly state: "unwell" | "well" | "greeting";
+  readonly isGone?: true;
   readonly headline: string;
   readonly details: readonly string[];
 }
@@ -26,7 +29,7 @@ export interface Message {
   readonly summary?: string;
   /** As many items as fit, with the most severe first. */
   readonly items: readonly Item[];
-  /** The number of items that did not fit. */
+  /** The number of failures that did not fit. A resolution that did not fit goes into a later message. */
   readonly more: number;
 }
 
@@ -35,6 +38,8 @@ export interface Message {
  * bytes into an attachment.
  */
 const textMaxBytes = 2_700;
+/** Resolutions leave this much unused, so that Discord's lower limit never cuts one off. */
+const reserveBytes = 800;
 const lineMaxBytes = 300;
 /** The details of one item share this size, so that a single piece of advice is not cut before its last choice. */
 const detailsMaxBytes = 2_100;
@@ -90,21 +95,15 @@ export function messageOf(all: readonly Item[], atMs: number, applications?: str
       ),
     };
     bytesLeft -= sizeOf(formatItem(short)) + 1;
-    if (bytesLeft < 0) break;
+    if (bytesLeft < (item.state === "well" ? reserveBytes : 0)) break;
     items.push(short);
   }
-  const others = all.length > 1 ? `, and ${all.length - 1} more` : "";
-  const label = sorted.map(labelOf).find((one) => one !== "") ?? "";
-  const title = `${toLine(label + (items[0]?.headline ?? ""), titleMaxBytes - others.length)}${others}`;
+  const more = sorted.slice(items.length).filter(({ state }) => state === "unwell").length;
+  const others = items.length + more > 1 ? `, and ${items.length + more - 1} more` : "";
   const severity = worstOf(all.map((item) => item.severity ?? "ok"));
-  return {
-    atMs,
-    title,
-    severity,
-    ...(summary === undefined ? {} : { summary }),
-    items,
-    more: all.length - items.length,
-  };
+  const worst = sorted.find((item) => (item.severity ?? "ok") === severity);
+  const title = `${toLine(worst ? labelOf(worst) + worst.headline : "", titleMaxBytes - others.length)}${others}`;
+  return { atMs, title, severity, ...(summary === undefined ? {} : { summary }), items, more };
 }
 
 function labelOf({ severity, serving }: Item): string {

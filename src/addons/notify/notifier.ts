@@ -13,7 +13,9 @@ import {
   dependencyMark,
   replicaOutcomesOf,
   findingsOf,
+  goneFinding,
   rateFleet,
+  requestsMark,
   backgroundMark,
   storeSubjectPrefix,
   type Finding,
@@ -24,7 +26,7 @@ import { backoffMs } from "../../model/backoff.ts";
 import { formatFleetHealth } from "../../format/health.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { groupByApplication } from "../../model/problems/health-groups.ts";
-import { causeKey, worstOf, type Severity } from "../../model/problems/health.ts";
+import { causeKey, needsAttention, worstOf, type Severity } from "../../model/problems/health.ts";
 
 /** The last reported state of a subject, which is a node or a deployment. */
 export interface ReportedState {
@@ -32,6 +34,8 @@ export interface ReportedState {
   readonly marks: readonly string[];
   /** Absent if the subject was reported as healthy or at risk. */
   readonly severity?: Severity;
+  /** A node's name, which outlasts the node. */
+  readonly name?: string;
   readonly atMs: number;
   /**
    * How often the subject was reported as unhealthy, for flap damping. Resets after `quietPeriodMs` without a
@@ -62,25 +66,42 @@ const quietPeriodMs = 2 * holdMaxMs;
  * many `gatherMs` intervals.
  */
 const batchIntervalsMax = 3;
+/**
+ * A new watch can lack the deployments whose leader has just died, until the node has read the directory. A
+ * missing subject therefore counts as deleted only after this many steps with a majority of the nodes.
+ */
+const syncSteps = 30;
+/** A new leader needs about 30 s to notice that requests still fail, so a shorter pause is no recovery. */
+const requestsHoldMs = 45_000;
 
 interface Waiting {
   readonly finding: Finding;
   readonly sinceMs: number;
   /** How the severity differs from the one with which the subject was reported as unhealthy. */
-  readonly trend: "worse" | "better" | undefined;
+  readonly trend?: "worse" | "better" | undefined;
 }
 
 function severityOf({ state, health }: Finding): Severity {
   return state === "unwell" ? worstOf(["at-risk", health?.severity ?? "ok"]) : "ok";
 }
 
-/** Says whether the applications of these deployments serve. */
-function summaryOf(state: FleetState, names: ReadonlySet<string>, nowMs: number): string | undefined {
-  return formatFleetHealth(
-    groupByApplication(rateFleet(state, nowMs)).filter(
-      ({ application, members }) => application !== undefined && members.some(({ name }) => names.has(name)),
-    ),
-  );
+/**
+ * Says whether the applications of the items and of the `hit` deployments serve. An item's health replaces the
+ * current one. An application is omitted if a deployment without an item would decide its state.
+ */
+function summaryOf(state: FleetState, items: readonly Item[], hit: readonly string[], nowMs: number) {
+  const lines = new Map(items.filter(({ isGone }) => !isGone).map((item) => [item.key, item]));
+  const rated = rateFleet(state, nowMs).map(({ health, ...one }) => {
+    const { severity = "ok", serving = health.serving } = lines.get(one.name) ?? health;
+    return { ...one, health: { ...health, severity, serving } };
+  });
+  const shown = groupByApplication(rated).filter(({ application, members, severity, serving }) => {
+    if (application === undefined) return false;
+    if (severity !== "down" && (serving === "no" || serving === "partly")) return false;
+    if (needsAttention(severity)) return members.some(({ name }) => lines.get(name)?.severity === severity);
+    return members.some(({ name }) => lines.has(name) || hit.includes(name));
+  });
+  return formatFleetHealth(shown);
 }
 
 export class Notifier {
@@ -92,6 +113,7 @@ export class Notifier {
   readonly #unreachable = new Set<NodeId>();
   /** The time at which the first change of the current batch became due. */
   #dueMs: number | undefined;
+  #stepsWithMajority = 0;
 
   constructor({ sinceMs, told: reported }: Ledger, timing: Timing) {
     this.#timing = timing;
@@ -101,6 +123,12 @@ export class Notifier {
 
   get ledger(): Ledger {
     return { sinceMs: this.#sinceMs, told: Object.fromEntries(this.#reported) };
+  }
+
+  /** Adopts the later reports of another replica, so that its alerts are resolved too. */
+  merge({ told }: Ledger): void {
+    for (const [subject, one] of Object.entries(told))
+      if (one.atMs > (this.#reported.get(subject)?.atMs ?? -Infinity)) this.#reported.set(subject, one);
   }
 
   /**
@@ -116,7 +144,7 @@ export class Notifier {
     const details =
       unhealthy.length === 0 ? [] : [`currently unhealthy: ${joined(unhealthy.map(([, { name }]) => name))}`];
     const headline = `Test message: Muster is monitoring ${watched}`;
-    return messageOf([{ about: "fleet", name: "", state: "greeting", headline, details }], nowMs);
+    return messageOf([{ key: "", about: "fleet", name: "", state: "greeting", headline, details }], nowMs);
   }
 
   /** Returns the next message, if one is due. Call this about once per second, with a fully synced state. */
@@ -125,14 +153,16 @@ export class Notifier {
     const found = this.#findings(fleetState, nowMs);
     this.#dropFalseDeaths(fleetState);
     for (const [subject, finding] of found) this.#trackChange(subject, finding, nowMs);
-    // A deleted deployment or a removed node is not reported, because a user did that on purpose.
-    for (const subject of this.#waiting.keys()) if (!found.has(subject)) this.#waiting.delete(subject);
-    for (const [subject, { marks, atMs }] of this.#reported) {
+    for (const [subject, { finding }] of this.#waiting)
+      if (!found.has(subject) && !finding.isGone) this.#waiting.delete(subject);
+    for (const [subject, { marks, atMs, name }] of this.#reported) {
       if (fleetState.stores === undefined && subject.startsWith(storeSubjectPrefix)) continue;
       const about = found.get(subject)?.about;
+      if (about === undefined && marks.length > 0 && this.#stepsWithMajority > syncSteps)
+        this.#waiting.set(subject, { finding: goneFinding(subject, name, fleetState), sinceMs: nowMs });
       // A node's entry is kept while the node exists, because the entry's `atMs` shows which of the node's
       // deaths were already reported.
-      if (about === undefined || (about !== "machine" && marks.length === 0 && nowMs - atMs > quietPeriodMs))
+      if (about !== "machine" && marks.length === 0 && nowMs - atMs > quietPeriodMs)
         this.#reported.delete(subject);
     }
 
@@ -144,8 +174,9 @@ export class Notifier {
         (name) => found.get(name)?.state !== "well",
       ),
     );
-    if (nowMs - (this.#dueMs ?? Infinity) < this.#timing.gatherMs * (isMoving ? batchIntervalsMax : 1))
-      return undefined;
+    const isUrgent = due.entries().some(([subject, { finding }]) => this.#isUrgent(subject, finding));
+    const intervals = isMoving ? batchIntervalsMax : isUrgent ? 0.5 : 1;
+    if (nowMs - (this.#dueMs ?? Infinity) < this.#timing.gatherMs * intervals) return undefined;
 
     // Problems with one cause go into one message, without waiting for `patienceMs`. A node's death counts as
     // the cause of every new problem.
@@ -159,17 +190,21 @@ export class Notifier {
       // A waiting finding can be outdated, and a deployment that serves again must not be reported as down.
       const current = found.get(subject)?.health;
       const finding = current?.serving === "yes" ? { ...waiting.finding, health: current } : waiting.finding;
-      const { about, name, state, headline, details, health, hit = [] } = finding;
+      const { about, name, state, headline, details, health, isGone, hit = [] } = finding;
+      const item = { key: subject, about, name, headline, details, severity: severityOf(finding) };
+      if (state !== "unwell") return { ...item, state: "well", ...(isGone && { isGone }) };
       this.#markReported(subject, finding, nowMs);
-      const item = { about, name, headline, details, severity: severityOf(finding) };
-      if (state !== "unwell") return { ...item, state: "well" };
       const outcomes = replicaOutcomesOf(fleetState, subject as NodeId, hit);
       const rating = omitUndefined({ serving: health?.serving, cause: health?.cause });
       return { ...item, ...rating, state, details: [...details, ...outcomes] };
     });
     this.#dueMs = undefined;
-    const names = new Set([...due.keys(), ...deaths.flatMap(({ finding }) => finding.hit ?? [])]);
-    return messageOf(items, nowMs, summaryOf(fleetState, names, nowMs));
+    const hit = deaths.flatMap(({ finding }) => finding.hit ?? []);
+    const message = messageOf(items, nowMs, summaryOf(fleetState, items, hit, nowMs));
+    for (const [subject, { finding }] of due)
+      if (message.items.some(({ key, state }) => key === subject && state === "well"))
+        this.#markReported(subject, finding, nowMs);
+    return message;
   }
 
   /**
@@ -179,7 +214,8 @@ export class Notifier {
   #dropFalseDeaths({ machines }: FleetState): void {
     const { alive = [], dead = [] } = Object.groupBy(machines.values(), ({ status }) => status);
     const members = [...machines.values()].filter(({ status }) => status !== "left");
-    if (2 * alive.length < members.length) for (const { id } of dead) this.#unreachable.add(id);
+    this.#stepsWithMajority = 2 * alive.length < members.length ? 0 : this.#stepsWithMajority + 1;
+    if (this.#stepsWithMajority === 0) for (const { id } of dead) this.#unreachable.add(id);
     for (const id of this.#unreachable) {
       if (machines.get(id)?.status === "dead") continue;
       this.#unreachable.delete(id);
@@ -206,6 +242,15 @@ export class Notifier {
     return (this.#reported.get(subject)?.marks.length ?? 0) > 0;
   }
 
+  /** Returns whether a release has newly failed, or requests to a deployment that was not reported as down. */
+  #isUrgent(subject: string, { marks }: Finding): boolean {
+    const { marks: known = [], severity } = this.#reported.get(subject) ?? {};
+    const added = marks.filter((mark) => !known.includes(mark));
+    return added.some(
+      (mark) => mark.startsWith("version ") || (mark === requestsMark && severity !== "down"),
+    );
+  }
+
   /** Records in `#waiting` whether the finding differs from the last reported state, and since when. */
   #trackChange(subject: string, finding: Finding, nowMs: number): void {
     const known = this.#reported.get(subject)?.marks ?? [];
@@ -221,8 +266,8 @@ export class Notifier {
       mark === "attention" ? known.every((one) => one.startsWith(backgroundMark)) : !known.includes(mark);
     // For a deployment that is already reported, a failed dependency matters only through `trend`.
     const isRepeated = known.length > 0 && finding.marks.includes(dependencyMark);
-    const hasNew = !isRepeated && finding.marks.some(isNew);
-    if (hasNew) return wait(finding);
+    const hasNew = !isRepeated && finding.marks.some((mark) => mark !== requestsMark && isNew(mark));
+    if (hasNew || this.#isUrgent(subject, finding)) return wait(finding);
     // If the node died and came back between two calls of `step`, the node's status is healthy and only the
     // deployments' event histories show the death.
     if (known.length === 0 && (finding.hit?.length ?? 0) > 0)
@@ -250,13 +295,15 @@ export class Notifier {
   /**
    * Returns whether a change should be reported now. For flap damping, the hold time doubles each time a
    * subject is reported as unhealthy. The hold time delays the report of a recovery, and of further problems
-   * while the subject is unhealthy. The first problem after a recovery and a worse severity are not subject to
-   * the hold time.
+   * while the subject is unhealthy. The first problem after a recovery, an urgent problem and a worse severity
+   * are not subject to the hold time.
    */
   #isDue(subject: string, { finding, sinceMs, trend }: Waiting, nowMs: number): boolean {
     const { patienceMs } = this.#timing;
-    const { times = 1, atMs = 0 } = this.#reported.get(subject) ?? {};
-    const holdMs = Math.max(patienceMs, backoffMs(patienceMs, holdMaxMs, times - 1));
+    const { times = 1, atMs = 0, marks } = this.#reported.get(subject) ?? {};
+    const holdMinMs = marks?.includes(requestsMark) ? requestsHoldMs : 0;
+    const holdMs = Math.max(patienceMs, holdMinMs, backoffMs(patienceMs, holdMaxMs, times - 1));
+    if (finding.isGone || this.#isUrgent(subject, finding)) return true;
     if (finding.state === "well" || trend === "better") return nowMs - sinceMs >= holdMs;
     if (trend === "worse" && nowMs - sinceMs >= patienceMs) return true;
     if (this.#isReportedUnhealthy(subject) && nowMs - atMs < holdMs) return false;
@@ -267,15 +314,14 @@ export class Notifier {
     const [{ marks }, severity] = [finding, severityOf(finding)];
     const before = this.#reported.get(subject);
     const times = before === undefined || nowMs - before.atMs > quietPeriodMs ? 0 : before.times;
+    const isFailure = marks.length > 0 && this.#waiting.get(subject)?.trend !== "better";
     const kept = marks.length > 0 && before?.marks.includes("person") === true ? ["person"] : [];
     this.#reported.set(subject, {
       marks: [...new Set([...marks, ...kept])],
       ...((severity === "down" || severity === "unknown") && { severity }),
+      ...(finding.about === "machine" && { name: finding.name }),
       atMs: nowMs,
-      times: Math.max(
-        1,
-        times + (marks.length > 0 && this.#waiting.get(subject)?.trend !== "better" ? 1 : 0),
-      ),
+      times: Math.max(1, times + (isFailure ? 1 : 0)),
     });
     this.#waiting.delete(subject);
   }

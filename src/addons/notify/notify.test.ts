@@ -150,3 +150,18 @@ test("a store with too few voters is reported, and so is its recovery after a re
   start(client);
   await until(() => taken, "the store shop/web has enough voters again");
 });
+
+test("an alert is resolved although the replacement could not read the store at its start", async () => {
+  start();
+  await until(() => taken, "Muster is monitoring");
+  await node.muster("apply -f -", "{name: app, image: web, entrypoint: [/job, '3']}");
+  await until(() => taken, "] default/app: ");
+  await stop();
+  await node.muster("delete app");
+  const client = new MusterClient(node.socketPath);
+  const get = spyOn(client.stores, "get").mockRejectedValue(new Error("no leader"));
+  start(client);
+  await until(() => output, "cannot read the store");
+  get.mockRestore();
+  await until(() => taken, "default/app was deleted");
+});

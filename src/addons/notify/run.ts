@@ -110,13 +110,23 @@ export async function notify(running: RunContext, settings: Settings): Promise<v
   }
 
   let lastSaved = JSON.stringify(saved);
+  let lastPoll = state.stores;
   let isRefused = false;
   async function saveState(): Promise<void> {
     if (notifier === undefined) return;
     const text = JSON.stringify({ ledger: notifier.ledger, outbox } satisfies SavedState);
-    if (text === lastSaved) return;
+    // The poll of the stores has woken this store too, so a read costs little.
+    if (text === lastSaved && lastPoll === state.stores) return;
+    lastPoll = state.stores;
     try {
-      await client.stores.put(self, key, text);
+      // The store may have been unreadable at the start, or a previous replica may have written to it since.
+      const value = await client.stores.get(self, key);
+      const stored = value && Buffer.from(value.bytes).toString();
+      if (stored !== undefined && stored !== lastSaved) {
+        lastSaved = stored;
+        return notifier.merge((JSON.parse(stored) as Required<SavedState>).ledger);
+      }
+      if (text !== stored) await client.stores.put(self, key, text);
       if (isRefused) log("the store is writable again");
       [lastSaved, isRefused] = [text, false];
     } catch (error) {

@@ -5,6 +5,7 @@ import { onlyFor, enqueue, dequeue, type Outbox } from "./outbox.ts";
 import { postOf, urlFault, verdictOf } from "./services.ts";
 
 const item = (headline: string, details: readonly string[] = []): Item => ({
+  key: "shop/web",
   about: "deployment",
   name: "shop/web",
   state: "unwell",

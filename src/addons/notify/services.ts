@@ -36,7 +36,8 @@ function formatOf(service: Service, path: string): Service {
 }
 
 export function postOf({ service, url: address, token }: Receiver, message: Message, dropped: number): Post {
-  const { title, severity, summary, items, more, atMs } = message;
+  const { atMs, ...content } = message;
+  const { title, severity, items } = content;
   const text = textOf(message, dropped);
   const isBad = items.some(({ state }) => state === "unwell");
   const url = new URL(address);
@@ -65,8 +66,8 @@ export function postOf({ service, url: address, token }: Receiver, message: Mess
     }
     case "discord": {
       url.pathname = discordPath.exec(path)?.[1] ?? path;
-      const content = codeBlock(textWithin(message, dropped, discordLengthMax - codeBlock("").length));
-      return post({ content, allowed_mentions: { parse: [] } });
+      const shortened = textWithin(message, dropped, discordLengthMax - codeBlock("").length);
+      return post({ content: codeBlock(shortened), allowed_mentions: { parse: [] } });
     }
     case "mattermost":
       return post({ text: codeBlock(text) });
@@ -90,17 +91,7 @@ export function postOf({ service, url: address, token }: Receiver, message: Mess
         extras: { "client::display": { contentType: "text/plain" } },
       });
     default:
-      return post({
-        id: String(atMs),
-        at: new Date(atMs).toISOString(),
-        title,
-        text,
-        severity,
-        summary,
-        items,
-        more,
-        dropped,
-      });
+      return post({ id: String(atMs), at: new Date(atMs).toISOString(), text, ...content, dropped });
   }
 }
 

@@ -26,6 +26,6 @@ export async function readStoppedBackups(
     const status = await readBackupStatus(client, { namespace: view.namespace, name: view.name }).catch(
       () => undefined,
     );
-    if (status !== undefined) state.stoppedBackups.set(name, status);
+    state.stoppedBackups.set(name, status ?? state.stoppedBackups.get(name));
   }
 }
