@@ -6,6 +6,7 @@ import type { ConfigVersion, ConfigView, ConfigWriteResponse } from "../model/st
 import type { FileContent } from "../model/container/file-content.ts";
 import type { HistoryEvent } from "../model/cohort/event.ts";
 import type { StoredImage, ImageDetails, ImageSummary, PruneReport } from "../model/images/image.ts";
+import type { AddressedTrafficReport } from "../model/ingress/traffic.ts";
 import type { ResolvedTag } from "../model/images/pin.ts";
 import type { RunsView } from "../model/jobs/job.ts";
 import type { LockLine } from "../model/storage/lock.ts";
@@ -149,6 +150,7 @@ interface FleetRoutes {
 interface CallerRoutes {
   "GET /v1/self": Bare<SelfView>;
   "PUT /v1/self/problems": WithBody<Omit<ProblemReport, "ttlMs"> & { ttlMs?: number }, ProblemReceipt>;
+  "POST /v1/self/traffic": WithBody<{ reports: readonly AddressedTrafficReport[] }, Empty>;
   "PUT /v1/self/gauges": WithBody<{ gauges: readonly Gauge[] }, Empty>;
   "GET /v1/access": Bare<AccessView>;
   "POST /v1/access": WithBody<GrantRequest & { allNamespaces?: boolean }, AccessChange>;

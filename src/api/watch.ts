@@ -1,5 +1,6 @@
 /** The API for watch streams. */
 import type { DeploymentSpec } from "../model/deployment/spec.ts";
+import type { AddressedTrafficReport } from "../model/ingress/traffic.ts";
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problems/problem.ts";
 import type { DocumentKey } from "../model/storage/document.ts";
@@ -36,6 +37,8 @@ export interface WatchApi {
    * programs are checked.
    */
   ack(n: number, program: string | undefined): boolean;
+  /** Sends a report of the ingress to the leader of its deployment, best effort. */
+  reportTraffic(report: AddressedTrafficReport): void;
   /** Returns whether a route in the document's namespace takes a certificate from that document. */
   isCertificate(document: DocumentKey): boolean;
   /** Returns the routes of operator-only deployments, in all namespaces. With partial views, some may be missing. */

@@ -9,6 +9,7 @@ import type { Route } from "../api/routes.ts";
 import type { KeepCopyRequest, VolumeKey } from "../api/volumes.ts";
 import { writeDeadlineMs, type WriteResponse } from "../api/writes.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../model/container/exec.ts";
+import type { AddressedTrafficReport } from "../model/ingress/traffic.ts";
 import type { Gauge } from "../model/usage/program-gauge.ts";
 import type { Availability } from "../model/fleet/member.ts";
 import type { PastUsageQuery } from "../model/usage/past-usage.ts";
@@ -144,6 +145,11 @@ export class MusterClient {
   /** Replaces the gauges that the calling replica adds to its agent's metrics. They expire after a minute. */
   reportGauges(gauges: readonly Gauge[]) {
     return this.#json("PUT /v1/self/gauges", { body: { gauges: [...gauges] } });
+  }
+
+  /** Only a replica of the ingress may report traffic. */
+  reportTraffic(reports: readonly AddressedTrafficReport[]) {
+    return this.#json("POST /v1/self/traffic", { body: { reports } });
   }
 
   /** Cordons, drains or uncordons a node, given by name or id prefix. */

@@ -6,6 +6,7 @@ import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/streams/watch-fleet.ts";
 import { formatSitePath, type Site } from "../../model/ingress/site.ts";
 import type { CertificateStatus, IngressControllerStatus, NameStatus } from "../../model/ingress/status.ts";
+import { trafficReportMs } from "../../model/ingress/traffic.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { hasCode } from "../../model/problems/problem.ts";
 import type { RunContext } from "../addon.ts";
@@ -19,6 +20,7 @@ import { settingsOf } from "./certificates/parameters.ts";
 import { certificateStatus, nothingServed, type Served } from "./certificates/served.ts";
 import { readCounters } from "./counters.ts";
 import { Driver } from "./haproxy/driver.ts";
+import { takeLatencies } from "./haproxy/latency.ts";
 import { proxySettingsOf } from "./haproxy/settings.ts";
 import { ControllerState } from "./controller-state.ts";
 import { listeningOf } from "./listening.ts";
@@ -37,8 +39,7 @@ export interface ControllerOptions {
   readonly statusPort?: number;
 }
 
-/** Reconcile intervals: `idleIntervalMs` while the proxy is up to date, and `pendingIntervalMs` while a change is pending. */
-const idleIntervalMs = 2_000;
+/** The reconcile interval while a change is pending. Otherwise, each reconcile is timed for a traffic report. */
 const pendingIntervalMs = 50;
 /**
  * How long a new replica waits for an unreadable store. After this timeout, the replica serves without the
@@ -152,6 +153,7 @@ class IngressController {
     const { signal } = this.#running;
     const storeDeadlineMs = performance.now() + storeTimeoutMs;
     let isServing = this.#state.isInherited;
+    let reportDueMs = 0;
     while (!signal.aborted) {
       this.#wake = new AbortController();
       const hasStore = this.#hasCertificates && this.#store.owners !== undefined;
@@ -171,13 +173,24 @@ class IngressController {
           void this.#ack(unacked.n, breaks);
         }
       }
+      if (performance.now() > reportDueMs - pendingIntervalMs) {
+        reportDueMs = performance.now() + trafficReportMs;
+        void this.#reportTraffic();
+      }
       const pauseMs = isApplied
-        ? idleIntervalMs
+        ? reportDueMs - performance.now()
         : this.#driver.fault === undefined
           ? pendingIntervalMs
           : 4 * pendingIntervalMs;
       await sleep(pauseMs, AbortSignal.any([signal, this.#wake.signal]));
     }
+  }
+
+  /** A failed report is dropped, because late figures would be counted in the wrong period. */
+  async #reportTraffic(): Promise<void> {
+    const { traffic, send } = this.#driver;
+    const reports = await traffic.take(() => takeLatencies(send, this.#options.directory));
+    if (reports.length > 0) await this.#running.client.reportTraffic(reports).catch(() => {});
   }
 
   async #ack(n: number, breaks: number): Promise<void> {

@@ -113,7 +113,7 @@ export interface DesiredStateInputs {
   readonly certified?: Certified | undefined;
 }
 
-function digest(...parts: readonly unknown[]): string {
+export function digest(...parts: readonly unknown[]): string {
   return createHash("sha256").update(JSON.stringify(parts)).digest("hex").slice(0, 20);
 }
 

@@ -342,6 +342,7 @@ const routesThatStartNothing = [
     "POST /v1/watch/took",
     "PUT /v1/self/problems",
     "PUT /v1/self/gauges",
+    "POST /v1/self/traffic",
   ],
 ];
 

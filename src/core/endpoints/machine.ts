@@ -53,6 +53,10 @@ export class EndpointsMachine implements Machine<EndpointsInput, EndpointsEffect
     return { deployment, endpoints: endpointsIn(watch.listing), isFresh: watch.isFresh };
   }
 
+  leaderOf(deployment: DeploymentId): NodeId | undefined {
+    return this.#follower.watches.get(deployment)?.publisher;
+  }
+
   all(): readonly Followed[] {
     return [...this.#follower.watches.keys()].flatMap((deployment) => this.current(deployment) ?? []);
   }

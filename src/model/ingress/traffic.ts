@@ -2,6 +2,7 @@
  * The requests that reach a deployment through the ingress. Each ingress machine reports them to the
  * deployment's leader, which sums them. docs/internals/protocols/traffic.md has the rules.
  */
+import type { DeploymentName } from "../ids.ts";
 
 export interface RequestCounts {
   readonly requests: number;
@@ -16,6 +17,8 @@ export interface TrafficReport extends RequestCounts {
   /** The times until a response began, for a random sample of at most `latencySamplesMax` requests. */
   readonly latenciesMs: readonly number[];
 }
+
+export type AddressedTrafficReport = TrafficReport & { readonly deployment: DeploymentName };
 
 export const trafficReportMs = 2_000;
 export const latencySamplesMax = 32;

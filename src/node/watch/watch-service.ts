@@ -13,6 +13,8 @@ import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { WatchDriver, type WatchDriverPorts } from "./watch-driver.ts";
 import { StatusPublisher, type StatusPublisherPorts } from "./status-publisher.ts";
 import { ValueLines, type ValueLinesPorts } from "./value-lines.ts";
+import { relayTraffic, serveTrafficReports, type TrafficRelayPorts } from "./traffic-relay.ts";
+import type { AddressedTrafficReport } from "../../model/ingress/traffic.ts";
 import { DocumentNames } from "./document-names.ts";
 import { anySelects, exactNamespaces } from "../../model/permissions/namespace-pattern.ts";
 
@@ -20,6 +22,7 @@ export const readersMax = 100;
 
 export type WatchServicePorts = StatusPublisherPorts &
   RoutesPorts &
+  TrafficRelayPorts &
   ValueLinesPorts &
   Omit<WatchDriverPorts, "publisher">;
 
@@ -43,6 +46,7 @@ export class WatchService implements WatchApi {
     this.#routes = new Routes(ports);
     this.#publisher = new StatusPublisher(ports);
     this.#values = new ValueLines(ports);
+    serveTrafficReports(ports);
   }
 
   open(query: WatchQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem> {
@@ -95,6 +99,10 @@ export class WatchService implements WatchApi {
       message: `this node already serves ${readersMax} route streams, which is the limit`,
       next: "close a route stream on this node, then retry",
     });
+  }
+
+  reportTraffic(report: AddressedTrafficReport): void {
+    relayTraffic(this.#ports, report);
   }
 
   isCertificate(document: DocumentKey): boolean {

@@ -2,6 +2,9 @@ import { afterAll, expect, test } from "bun:test";
 import { userAt } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
+import { defined } from "../../model/assert.ts";
+import { watchFleet } from "../../client/streams/watch-fleet.ts";
+import { ingressProgram } from "../../model/ingress/site.ts";
 import { problemTtlMs } from "../../model/problems/reported-problems.ts";
 import { rootCaller } from "../../model/permissions/caller.ts";
 import { programCaller } from "../../model/permissions/program.ts";
@@ -81,4 +84,48 @@ test("a program's gauges appear in the metrics of its namespace's viewers, and i
     });
   await expect(root.client.reportGauges([])).rejects.toThrow("only a replica can report its gauges");
   expect(await scrape(viewer)).toContain(series);
+});
+
+const ingressCaller = programCaller({ deployment: ingressProgram, replica: 0, api: "read" });
+const report = { deployment: "default/web", requests: 10, errors: 5, replicas: [], latenciesMs: [7] };
+
+test("only the ingress can report traffic, and only valid reports", async () => {
+  const editor = userAt(node, { name: "eve", role: "editor" });
+  const other = userAt(node, programCaller({ deployment: "default/entrance", replica: 0, api: "read" }));
+  const ingress = userAt(node, ingressCaller);
+  for (const { client } of [root, editor, program, other])
+    await expect(client.reportTraffic([report])).rejects.toMatchObject({ problem: { code: "forbidden" } });
+  for (const fault of [{ errors: -1 }, { latenciesMs: [-1] }, { latenciesMs: Array<number>(33).fill(1) }])
+    await expect(ingress.client.reportTraffic([{ ...report, ...fault }])).rejects.toMatchObject({
+      problem: { code: "invalid-request" },
+    });
+  expect(await ingress.client.reportTraffic([{ ...report, deployment: "no/such" }])).toEqual({});
+  await Promise.all([editor, other, ingress].map((user) => user.close()));
+});
+
+test.each([
+  ["a full view", { nodes: 5 }],
+  ["partial views", { nodes: 8, viewSize: 4 }],
+])("the ingress's report reaches a leader on another machine, with %s", async (_, options) => {
+  const fleet = await createMemoryNode(options);
+  const ingress = userAt(fleet, ingressCaller);
+  const end = new AbortController();
+  try {
+    const far = defined(fleet.world.node(options.nodes).agent, "the last agent");
+    const author = userAt({ ...fleet, agent: far }, rootCaller);
+    await author.muster("apply -f - --wait", "name: web\nimage: web\nports: [80]\nhosts: [a.example.org]");
+    await author.close();
+    void Array.fromAsync(watchFleet(ingress.client, { kinds: ["route"] }, { signal: end.signal }));
+    const view = await waitFor("the leader has a report", async () => {
+      await ingress.client.reportTraffic([report]);
+      const found = await ingress.client.inspect({ namespace: "default", name: "web" });
+      return found.traffic && found;
+    });
+    expect(view.traffic).toMatchObject({ medianMs: 7 });
+    expect(view.freshness.node).not.toBe(fleet.world.node(1).id);
+  } finally {
+    end.abort();
+    await ingress.close();
+    await fleet.close();
+  }
 });

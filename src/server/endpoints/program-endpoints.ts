@@ -1,8 +1,9 @@
-/** Endpoints at which a program reports its own problems and gauges. */
+/** Endpoints at which a program reports its own problems and gauges, and the ingress reports traffic. */
 import * as v from "valibot";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { problemLimits, problemTtlMs } from "../../model/problems/reported-problems.ts";
 import type { Caller, ProgramReplica } from "../../model/permissions/caller.ts";
+import { ingressProgram } from "../../model/ingress/site.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import {
   gaugeLimits,
@@ -12,6 +13,8 @@ import {
 } from "../../model/usage/program-gauge.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
+import { trafficReportSchema } from "../../wire/rpc/traffic.ts";
+import { deploymentNameSchema } from "../../wire/schemas/scalars.ts";
 import { integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json } from "../http/endpoint.ts";
 
@@ -91,6 +94,10 @@ const gaugesBody = closedObject({
   ),
 });
 
+const trafficBody = closedObject({
+  reports: v.array(closedObject({ deployment: deploymentNameSchema, ...trafficReportSchema.entries })),
+});
+
 function replicaOf({ name, program }: Caller, what: string): ProgramReplica {
   if (program !== undefined) return program;
   throw new ProblemError({
@@ -131,6 +138,22 @@ export const programEndpoints = [
     response: json("gaugeReceipt"),
     handle({ api, caller, given }) {
       api.gauges.report(replicaOf(caller, "gauges"), given.gauges);
+      return {};
+    },
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/self/traffic",
+    needs: "look",
+    summary: "Report the requests that the calling ingress replica has served",
+    // The limits have room for about 2,000 deployments with requests on one machine.
+    takes: body(trafficBody, { bytesMax: 2 * 1024 * 1024, valuesMax: 100_000 }),
+    response: json("gaugeReceipt"),
+    handle({ api, caller, given }) {
+      // A report can fail a release in any namespace.
+      if (caller.program?.deployment !== ingressProgram)
+        throw new ProblemError({ code: "forbidden", message: "only the ingress can report traffic" });
+      for (const report of given.reports) api.watch.reportTraffic(report);
       return {};
     },
   }),

@@ -72,6 +72,7 @@ export const minorityRules: Readonly<Record<string, Rule>> = {
   "PUT /v1/deployments/:namespace/:name/files": "allowed",
   "PUT /v1/self/problems": "allowed",
   "PUT /v1/self/gauges": "allowed",
+  "POST /v1/self/traffic": "allowed",
   "POST /v1/images/pull": "allowed",
   "POST /v1/images/load": "allowed",
   "POST /v1/images/upload": "allowed",

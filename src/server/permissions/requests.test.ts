@@ -161,6 +161,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "DELETE /v1/stores/NAMESPACE/NAME/values/KEY": { name: "absent" },
     "POST /v1/stores/NAMESPACE/NAME/locks/LOCK": { query: `holder=${"0".repeat(24)}.${"0".repeat(32)}` },
     "DELETE /v1/stores/NAMESPACE/NAME/locks/LOCK": { query: "fence=1" },
+    "POST /v1/self/traffic": { body: { reports: "none" }, isInvalid: true },
     "PUT /v1/self/gauges": { body: { gauges: "none" }, isInvalid: true },
     "PUT /v1/self/problems": { body: { problems: "none" }, isInvalid: true },
     "POST /v1/watch/ack": { body: { n: 1 } },

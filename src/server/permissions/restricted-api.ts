@@ -125,6 +125,7 @@ function watchFor(api: WatchApi, caller: Caller): WatchApi {
     // namespaces.
     routes: (query) => api.routes(query),
     ack: (n, program) => api.ack(n, program),
+    reportTraffic: (report) => api.reportTraffic(report),
     isCertificate: operatorsOnly(caller),
     operatorRoutes: operatorsOnly(caller),
   };

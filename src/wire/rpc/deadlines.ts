@@ -73,6 +73,7 @@ export const timings: Readonly<Record<keyof typeof methods, Timing>> = {
   cohortOf: "none",
   offNodes: "none",
   confirmRoute: "none",
+  traffic: "none",
   dismissConflict: "none",
   acknowledge: "none",
   abandon: "none",

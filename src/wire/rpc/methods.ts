@@ -73,6 +73,7 @@ import { imageCopyMethods } from "./image-copies.ts";
 import { loadedImageMethods } from "./loaded-images.ts";
 import { historyResponseSchema } from "./history.ts";
 import { snapshotMethods } from "./snapshots.ts";
+import { trafficReportSchema } from "./traffic.ts";
 import { storageUse } from "./storage-use.ts";
 
 /** A request for offers. */
@@ -534,6 +535,11 @@ export const methods = {
     name: "routes.confirm",
     request: v.object({ group: groupIdSchema, index: countSchema }),
     response: v.object({ isConfirmed: v.boolean() }),
+  },
+  traffic: {
+    name: "cohort.traffic",
+    request: v.object({ group: groupIdSchema, report: trafficReportSchema }),
+    response: emptySchema,
   },
   /** Ends the receiver's warning about the discarded changes of `NAMESPACE/NAME`. */
   dismissConflict: {

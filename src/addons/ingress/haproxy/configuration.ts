@@ -14,6 +14,7 @@ import { errorPageSettings, pageOrText } from "./error-pages.ts";
 import { clientRules, forwardingRules, isHttps, toHttps } from "./forwarding.ts";
 import { forwardAuthFile } from "./forward-auth-script.ts";
 import { verifyFrontend } from "./forward-auth.ts";
+import { latencyRules, samplingRule } from "./latency.ts";
 import { noResponseFile, noResponseRules } from "./no-response.ts";
 import { guesses, guessesRules, passwordRules } from "./passwords.ts";
 import { keywordSetting, poolRules } from "./pools.ts";
@@ -69,7 +70,7 @@ export function argumentsOf(directory: string, startFile: string): readonly stri
   return ["-W", "-db", "-S", `${directory}/${fileNames.master},mode,600`, "-f", startFile, "-f", directory];
 }
 
-export const plainRules: readonly string[] = [toHttps, ...noResponseRules];
+export const plainRules: readonly string[] = [toHttps, samplingRule, ...noResponseRules];
 
 /**
  * Backend settings for TCP mode. They override the options in the `defaults` section that require HTTP mode.
@@ -176,6 +177,7 @@ export function baseConfigOf(options: BaseConfigOptions): string {
       ...challengeRules(lookUp),
       ...forwardingRules(listening),
       ...poolRules,
+      ...latencyRules(directory),
       `use_backend ${fixedBackends.successor} if { stopping } { str(${replacedKey}),${lookUp} -m found }`,
       ...when(
         passesHttps,
@@ -300,7 +302,13 @@ export function backendRules(site: Site, id: string, authRules: readonly string[
     case "redirect":
       return [...accessRules(site), `http-request redirect location ${site.to}%[pathq] code 308`];
     case "web":
-      return [...accessRules(site), ...authRules, ...proxyingRules(site, id), ...noResponseRules];
+      return [
+        ...accessRules(site),
+        ...authRules,
+        ...proxyingRules(site, id),
+        samplingRule,
+        ...noResponseRules,
+      ];
     case "tls":
       return [
         ...tcpBackend,

@@ -6,6 +6,7 @@ import { sleep } from "../../../client/sleep.ts";
 import type { IngressControllerStatus } from "../../../model/ingress/status.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { Backend, Certificate, DesiredState } from "../desired-state.ts";
+import { TrafficCounter } from "../traffic-counter.ts";
 import { fileNames, replacedKey } from "./configuration.ts";
 import { Draining } from "./draining.ts";
 import { filesOf, hostOfFile, listLine } from "./files.ts";
@@ -62,6 +63,7 @@ export class Driver {
   #endedMs = new Map<string, number>();
   #omitted: ReadonlySet<string> = new Set();
   readonly #draining = new Draining(() => readServers(this.send));
+  readonly traffic = new TrafficCounter();
   fault: IngressControllerStatus["proxyFault"];
   /**
    * Maps the name of each desired backend to the name of the backend that handles its requests in the current
@@ -160,6 +162,7 @@ export class Driver {
     this.servers = withFailing(this.servers, worker.servers);
     const isComing = ({ name }: Backend): boolean => !this.#isBroken && !this.#refused.has(name);
     const steps = stepsFor(wanted, worker, isComing);
+    this.traffic.record(current, worker.rows, steps.workerBackends);
     // A worker that started before the controller has only the bootstrap configuration, with no map or
     // backends for the runtime API to change.
     const isEmpty = worker.entries.size === 0;

@@ -4,6 +4,7 @@ import { noResponseFile, noResponseSource } from "./no-response.ts";
 import { fileNames, fixedBackends } from "./configuration.ts";
 import { forwardAuthFile, forwardAuthSource } from "./forward-auth-script.ts";
 import { pageFile } from "./error-pages.ts";
+import { latencyFile } from "./latency.ts";
 import { checkingRule, backendPlaceholder } from "./passwords.ts";
 import { configuredServers } from "./servers.ts";
 import { section } from "./syntax.ts";
@@ -46,6 +47,7 @@ export function filesOf(
   const entries = [...wanted.entries].map(([key, entry]) => `${key} ${valueOf(entry, backendFor)}\n`);
   return new Map([
     [filterFile, filterSource],
+    [latencyFile, ""],
     [forwardAuthFile, forwardAuthSource(directory)],
     ...[...wanted.base.pages].map(([status, html]) => [pageFile(status), html] as const),
     [noResponseFile, noResponseSource(directory, wanted.base.pages)],

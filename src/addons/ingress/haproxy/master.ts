@@ -26,6 +26,8 @@ export interface ServerState {
   readonly check?: Pick<BackendStatus, "state" | "reason">;
   /** The numbers of valid responses, and of those that were malformed or timed out. */
   readonly responses?: { readonly valid: number; readonly failed: number };
+  /** The numbers of responses, of those with a 5xx status, and of requests whose last attempt got no response. */
+  readonly counts?: { readonly responses: number; readonly errors: number; readonly unanswered: number };
   /** Whether a response has failed since the last valid one. Set by `withFailing`. */
   readonly isFailing?: boolean;
 }
@@ -40,6 +42,8 @@ export interface Worker {
 }
 
 const responseTimeoutMs = 5_000;
+/** The server name of the row that has a backend's totals. */
+export const totalsRow = "BACKEND";
 
 export function senderAt(socket: string): SendCommand {
   return (command) =>
@@ -81,15 +85,15 @@ export async function readProcesses(send: SendCommand): Promise<Processes> {
   return { reloads: Number(reloads), hasFailed, current, old: former.filter((pid) => pid !== current) };
 }
 
-export async function readServers(send: SendCommand): Promise<readonly ServerState[]> {
-  // `-1 4 -1` selects the server rows of all proxies.
-  const [head = "", ...rows] = (await send("show stat -1 4 -1")).split("\n");
+export async function readServers(send: SendCommand, withTotals = false): Promise<readonly ServerState[]> {
+  // The type 4 selects the server rows of all proxies, and 6 adds the backend rows.
+  const [head = "", ...rows] = (await send(`show stat -1 ${withTotals ? 6 : 4} -1`)).split("\n");
   if (!head.startsWith("# pxname,svname,"))
     throw new Error(`unexpected response from HAProxy to "show stat": ${head}`);
   const columns = ["scur", "eresp", "status", "lastchg", "check_status", "hrsp_2xx", "hrsp_other"];
-  const [sessions = 0, failed = 0, status = 0, age = 0, check = 0, first = 0, end = 0] = columns.map((one) =>
-    head.split(",").indexOf(one),
-  );
+  const indexOf = (column: string): number => head.split(",").indexOf(column);
+  const [sessions = 0, failed = 0, status = 0, age = 0, check = 0, first = 0, end = 0] = columns.map(indexOf);
+  const [informational, errors, unconnected] = [indexOf("hrsp_1xx"), indexOf("hrsp_5xx"), indexOf("econ")];
   return rows
     .map((row) => row.split(",", end))
     .map((cells) => ({
@@ -101,6 +105,11 @@ export async function readServers(send: SendCommand): Promise<readonly ServerSta
       responses: {
         valid: cells.slice(first).reduce((sum, cell) => sum + Number(cell), 0),
         failed: Number(cells[failed]),
+      },
+      counts: {
+        responses: cells.slice(informational).reduce((sum, cell) => sum + Number(cell), 0),
+        errors: Number(cells[errors]),
+        unanswered: Number(cells[failed]) + Number(cells[unconnected]),
       },
     }));
 }
@@ -135,13 +144,18 @@ function checkOf(status: string, checkStatus: string): Pick<ServerState, "check"
   return status.startsWith("UP") && /^L\dOK$/.test(result) ? { check: { state: "up" } } : {};
 }
 
-export async function readWorker(send: SendCommand, map: string): Promise<Worker> {
+export async function readWorker(
+  send: SendCommand,
+  map: string,
+): Promise<Worker & { readonly rows: readonly ServerState[] }> {
   const entries = (await send(`show map ${map}`)).matchAll(/^0x\w+ (\S+) (\S+)$/gm);
+  const rows = await readServers(send, true);
   return {
+    rows,
     entries: new Map([...entries].map(([, key = "", value = ""]) => [key, value])),
     version: await send("show version"),
-    backends: new Set((await send("show backend")).split("\n").slice(1)),
-    servers: await readServers(send),
+    backends: new Set(rows.map(({ backend }) => backend)),
+    servers: rows.filter(({ name }) => name !== totalsRow),
   };
 }
 

@@ -31,7 +31,9 @@ core.register_action("no_response", { "tcp-res" }, function(txn)
   if not (txn.req:may_recv() or txn.req:is_full()) then return end
   local waited = txn.f:date(0, "ms") - txn:get_var("txn.sent")
   local status = waited + 1 < txn.f:cur_server_timeout() and 502 or 504
-  txn:done({ status = status, headers = headers, body = pages[status] })
+  -- txn:done ends the action by raising an error. Only the result INVALID counts against the server, in eresp.
+  pcall(txn.done, txn, { status = status, headers = headers, body = pages[status] })
+  return act.INVALID
 end)
 `;
 }
