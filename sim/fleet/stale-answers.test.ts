@@ -76,7 +76,18 @@ async function backUp(node: SimulatedNode, flags = "") {
 
 /** A request for each reading route about the fleet. */
 const reads = [
-  ...["self", "access", "invites", "nodes", "nodes/page", "promises", "usage", "usage/past", "namespaces"],
+  ...[
+    "self",
+    "access",
+    "audit",
+    "invites",
+    "nodes",
+    "nodes/page",
+    "promises",
+    "usage",
+    "usage/past",
+    "namespaces",
+  ],
   ...["placement", "network", "network/copy-links", "names?name=web&namespace=default", "images/loaded"],
   ...[
     "volumes/all",

@@ -83,6 +83,7 @@ import type {
   SnapshotsView,
 } from "../model/storage/snapshot.ts";
 import type { ArchiveKey, SnapshotSelection } from "./snapshots.ts";
+import type { AuditQuery, AuditView } from "./audit.ts";
 
 /** A route whose request has no query and no body. */
 interface Bare<Response> {
@@ -152,6 +153,7 @@ interface CallerRoutes {
   "PUT /v1/self/problems": WithBody<Omit<ProblemReport, "ttlMs"> & { ttlMs?: number }, ProblemReceipt>;
   "POST /v1/self/traffic": WithBody<{ reports: readonly AddressedTrafficReport[] }, Empty>;
   "PUT /v1/self/gauges": WithBody<{ gauges: readonly Gauge[] }, Empty>;
+  "GET /v1/audit": WithQuery<AuditQuery, AuditView>;
   "GET /v1/access": Bare<AccessView>;
   "POST /v1/access": WithBody<GrantRequest & { allNamespaces?: boolean }, AccessChange>;
   "DELETE /v1/access": WithQuery<{ name: string }, AccessChange>;

@@ -56,6 +56,7 @@ import { registerManual } from "./usage/manual.ts";
 import { storeCommand } from "./stores/store.ts";
 import { configCommands } from "./configs/config.ts";
 import { documentCommand } from "./stores/document.ts";
+import { registerAudit } from "./machine/audit.ts";
 
 /** The commands in the order of the help. Each group is printed at the position of its first command. */
 export const commands: readonly (CommandEntry | LinuxCommandEntry)[] = [
@@ -188,6 +189,12 @@ export const commands: readonly (CommandEntry | LinuxCommandEntry)[] = [
     group: groups.looking,
     description: "print the event history of deployments and machines",
     register: registerEvents,
+  },
+  {
+    name: "audit",
+    group: groups.looking,
+    description: "show who changed what, and who accessed a container",
+    register: registerAudit,
   },
   {
     name: "stats",

@@ -17,6 +17,8 @@ import { parseNameArgument, parseSelectorArgument } from "./terminal/target.ts";
 import { commit, version } from "./version.ts";
 import type { groups } from "./usage/groups.ts";
 import { isPattern } from "../model/permissions/namespace-pattern.ts";
+import { sudoHeader } from "../model/permissions/caller.ts";
+import { oneSocket } from "../client/connection/connector.ts";
 
 export type Program = ReturnType<typeof createRoot>;
 
@@ -146,8 +148,10 @@ export function callersSocket(flags: AgentFlags, context: CliContext): string {
 }
 
 export function connect(flags: AgentFlags, context: CliContext): MusterClient {
-  const client =
-    context.remote?.client ?? new MusterClient(callersSocket(flags, context), context.console.interrupted);
+  const sudoUser = context.env["SUDO_USER"];
+  const local = () =>
+    oneSocket(callersSocket(flags, context), sudoUser ? { [sudoHeader]: encodeURI(sudoUser) } : {});
+  const client = context.remote?.client ?? new MusterClient(local(), context.console.interrupted);
   client.onStale = context.onStale;
   return client;
 }

@@ -4,6 +4,7 @@ import type { DataRef } from "../model/storage/snapshot.ts";
 import type { NodesPage, NodesQuery } from "../api/fleet.ts";
 import type { Route } from "../api/routes.ts";
 import type { RequestOf, ResponseOf } from "./http/calls.ts";
+import type { AuditQuery } from "../api/audit.ts";
 
 export function listingsOf(
   json: <const R extends Route>(route: R, sent: RequestOf<R>) => Promise<ResponseOf<R>>,
@@ -24,6 +25,7 @@ export function listingsOf(
       (await listNodes(needed)).nodes,
     promises: (scope: "fleet" | "node", selection: NodeSelection = {}) =>
       readPages(selection, (page) => json("GET /v1/promises", { query: { scope, ...page } })),
+    audit: (query: AuditQuery = {}) => json("GET /v1/audit", { query }),
     placement: () => json("GET /v1/placement", {}),
     usage: (scope: "fleet" | "node", selection: NodeSelection = {}) =>
       readPages(selection, (page) => json("GET /v1/usage", { query: { scope, ...page } })),

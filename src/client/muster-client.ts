@@ -72,6 +72,7 @@ export class MusterClient {
   readonly reachableNodes = this.#listings.reachableNodes;
   readonly listNodes = this.#listings.listNodes;
   readonly promises = this.#listings.promises;
+  readonly audit = this.#listings.audit;
   readonly placement = this.#listings.placement;
   readonly usage = this.#listings.usage;
   readonly allVolumes = this.#listings.allVolumes;

@@ -51,6 +51,7 @@ export class Agent implements NodeApi {
   readonly images: Modules["images"];
   readonly namespaces: Modules["namespaces"];
   readonly access: Modules["access"];
+  readonly audit: Modules["audit"];
   readonly stores: Modules["stores"];
   readonly documents: Modules["documents"];
   readonly programs: NodeApi["programs"];
@@ -92,6 +93,7 @@ export class Agent implements NodeApi {
     this.images = modules.images;
     this.namespaces = modules.namespaces;
     this.access = modules.access;
+    this.audit = modules.audit;
     this.stores = modules.stores;
     this.documents = modules.documents;
     this.programs = modules.promiseTable.sockets;
@@ -111,6 +113,7 @@ export class Agent implements NodeApi {
     await modules.directory.start();
     await this.namespaces.start();
     await this.access.start();
+    await this.audit.load();
     await modules.quotas.start();
     modules.requests.namespaceSweeper.start();
     await modules.loadedImages.record.start();
@@ -191,6 +194,7 @@ export class Agent implements NodeApi {
     this.namespaces.close();
     modules.requests.namespaceSweeper.close();
     this.access.close();
+    this.audit.close();
     modules.secretKeys.close();
     modules.quotas.close();
     modules.loadedImages.close();
@@ -444,5 +448,6 @@ export class Agent implements NodeApi {
     if (!isPartial) directory.liveChanged([...snapshot.alive, ...snapshot.suspect].map(({ id }) => id));
     cohortMembers.news.changed(snapshot);
     recovery.fleetChanged(snapshot);
+    void this.audit.sync();
   }
 }

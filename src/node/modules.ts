@@ -89,6 +89,7 @@ import type { WitnessList } from "./fleet/witnesses/witness-list.ts";
 import type { OffNodes } from "./fleet/lost-nodes/off-nodes.ts";
 import type { Reach } from "./fleet/lost-nodes/reach.ts";
 import { SecretKeys } from "./fleet/trust/secret-keys.ts";
+import { AuditRecords } from "./audit/audit-records.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -131,6 +132,7 @@ export class Modules {
   readonly endpointsDriver: EndpointsDriver;
   readonly namespaces: Namespaces;
   readonly access: Access;
+  readonly audit: AuditRecords;
   readonly secretKeys: SecretKeys;
   readonly quotas: Quotas;
   /** Undefined if this machine is not part of the overlay network. */
@@ -189,6 +191,7 @@ export class Modules {
     const cohortRecordOf = directory.cohortRecordOf.bind(directory);
     const recordPorts = { ...ports, cohortMembers, cohortRecordOf, membership, peers, directory };
     this.access = new Access(recordPorts);
+    this.audit = new AuditRecords(recordPorts, options.name);
     this.cloneDetector = this.#createCloneDetector();
     this.promiseTable = this.#createTable({ ...data, cohortRecordOf });
     this.restoreRecovery = new RestoreRecovery(ports);

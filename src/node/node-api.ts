@@ -18,6 +18,7 @@ import type { ProgramsApi } from "./promises/instances/api-sockets.ts";
 import type { ProgramGauges } from "./metrics/program-gauges.ts";
 import type { ProblemLeases } from "./promises/leases/problem-leases.ts";
 import type { DocumentsApi } from "../api/documents.ts";
+import type { AuditApi } from "../api/audit.ts";
 
 export interface NodeApi {
   readonly watch: WatchApi;
@@ -31,6 +32,7 @@ export interface NodeApi {
   readonly snapshots: SnapshotsApi;
   readonly namespaces: NamespacesApi;
   readonly access: AccessApi;
+  readonly audit: AuditApi;
   readonly stores: StoresApi;
   readonly documents: DocumentsApi;
   readonly programs: ProgramsApi;

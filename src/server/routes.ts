@@ -7,12 +7,12 @@ import { lockEndpoints } from "./endpoints/lock-endpoints.ts";
 import { editorHeader, limitedToEditor, type Caller } from "../model/permissions/caller.ts";
 import { formatCaller } from "../model/permissions/access.ts";
 import { tokenHeader } from "../model/permissions/token.ts";
-import { ProblemError } from "../model/problems/problem.ts";
+import { ProblemError, type Problem } from "../model/problems/problem.ts";
 import { accessEndpoints } from "./endpoints/access-endpoints.ts";
 import { configEndpoints } from "./endpoints/config-endpoints.ts";
 import { containerEndpoints } from "./endpoints/container-endpoints.ts";
 import { deploymentEndpoints } from "./endpoints/deployment-endpoints.ts";
-import type { ApiParts, Endpoint } from "./http/endpoint.ts";
+import type { ApiParts, Endpoint, Findings } from "./http/endpoint.ts";
 import { fleetEndpoints } from "./endpoints/fleet-endpoints.ts";
 import { problemOf } from "./http/problem-status.ts";
 import { meteredRoutes, type Routes } from "./http/request-meter.ts";
@@ -27,6 +27,7 @@ import { programEndpoints } from "./endpoints/program-endpoints.ts";
 import { storeEndpoints } from "./endpoints/store-endpoints.ts";
 import { documentEndpoints } from "./endpoints/document-endpoints.ts";
 import { withStaleHeader } from "./http/stale-reads.ts";
+import { auditEntryOf } from "./users/audit-entries.ts";
 
 export const endpoints = [
   ...fleetEndpoints,
@@ -94,7 +95,17 @@ export function createRoutes(
     const serve = withErrorResponses(async (request, server) => {
       refuseBrowser(request);
       const caller = authenticate(request);
-      const observer = observerOf(one, request, caller);
+      const own = observerOf(one, request, caller);
+      const findings: Findings = {};
+      const ended = (problem?: Problem): void => {
+        const entry = auditEntryOf(
+          { endpoint: one, request, caller, ...findings },
+          problem,
+          parts.api.keyedHash,
+        );
+        if (entry !== undefined) parts.api.audit.record(entry);
+        own.ended(problem, entry);
+      };
       try {
         rejectUnauthorizedImpersonation(caller, request);
         const response = await one.serve(
@@ -102,17 +113,18 @@ export function createRoutes(
             ...parts,
             endpoints: served,
             caller: limitedToEditor(caller, request.headers.get(editorHeader)),
-            witness: observer,
+            witness: { ...own, ended },
+            findings,
           },
           request,
           server,
         );
         // `response` is undefined if the request was upgraded to a WebSocket session, which notifies the
         // observer itself.
-        if (response !== undefined) observer.ended();
+        if (response !== undefined) ended();
         return response;
       } catch (error) {
-        observer.ended(problemOf(error));
+        ended(problemOf(error));
         throw error;
       }
     });

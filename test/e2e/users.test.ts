@@ -118,6 +118,7 @@ describe.skipIf(missing.length > 0)("users on the machines", () => {
     const log = readFileSync((await fleet.status())[1]?.log ?? "", "utf8");
     expect(log).toMatch(/a user requested a change.*bob.*shop\/cart\/restart/);
     expect(log).toMatch(/a user's request was denied.*bob/);
+    expect(await fleet.text("n1", "audit", "--user", "bob")).toMatch(/ bob +restart +shop\/cart +ok/);
   });
 
   test("containers that an editor can enter cannot create device files, which the editor's shell could open", async () => {
@@ -145,6 +146,10 @@ describe.skipIf(missing.length > 0)("users on the machines", () => {
     for (const pid of fleet.agentPids("n2")) process.kill(pid, "SIGKILL");
     writeFileSync(passwd("n2"), root + account("ann", uids.ann) + account("bob", uids.bob));
     await waitFor("the agent is gone", () => fleet.agentPids("n2").length === 0);
+    expect(await fleet.on("n1", "audit", "--user", "bob")).toMatchObject({
+      out: expect.stringMatching(/ bob +restart +shop\/cart +ok/),
+      errors: expect.stringContaining("no response from n2"),
+    });
     await fleet.lab("start-agent", "n2");
     await untilSockets("n2", socket("ann"), socket("bob"));
     await fleet.untilAllAlive();

@@ -198,6 +198,10 @@ test("a workload takes a JSON patch of a default and a Scale, and keeps its sele
     kind: "Scale",
     spec: { replicas: 2 },
   });
+  const audit = (await node.muster("audit --user ci")).out;
+  expect(audit).toMatch(
+    / apply +shop\/web +ok +new, image web\n[^]* apply +shop\/web +ok .*replicas 1 -> 2\n/,
+  );
   const more = { tier: "a" };
   expect(
     await codeOf("PATCH", path, {

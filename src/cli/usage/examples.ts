@@ -155,6 +155,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   ui: ["muster ui", "muster ui -n shop", "muster ui --lines", "muster ui --web"],
   doctor: ["muster doctor"],
   vm: ["muster vm prepare", "muster vm prepare --kernel ./linux-image.deb"],
+  audit: ["muster audit --since 1d", "muster audit --user ci -n shop"],
   events: [
     "muster events -f",
     "muster events web",

@@ -74,6 +74,9 @@ export function isAllowed(caller: Caller, need: Need, namespace: string | undefi
 /** With this header, an operator's request has only the permissions of an editor of the named namespace. */
 export const editorHeader = "muster-editor-of";
 
+/** The header in which root's client names the user behind `sudo`, for the audit log. */
+export const sudoHeader = "muster-sudo-user";
+
 export function limitedToEditor(caller: Caller, namespace: string | null): Caller {
   return namespace !== null && hasRole(caller, "operator")
     ? { ...caller, role: "editor", namespaces: [namespace] }

@@ -13,7 +13,7 @@ import { decodeAs } from "../../wire/encoding/codec.ts";
  */
 export async function readableRecords<Schema extends v.GenericSchema>(
   { store, logger }: { readonly store: Store; readonly logger: Logger },
-  table: Extract<StoreTable, "directory" | "members" | "last-words" | "run-outputs">,
+  table: Extract<StoreTable, "directory" | "members" | "last-words" | "run-outputs" | "audit">,
   schema: Schema,
 ): Promise<ReadonlyMap<string, v.InferOutput<Schema>>> {
   const values = new Map<string, v.InferOutput<Schema>>();

@@ -1,10 +1,10 @@
-/** Endpoints that list, grant and revoke access. */
+/** Endpoints that list, grant and revoke access, and read the audit log. */
 import * as v from "valibot";
 import { roles } from "../../model/permissions/caller.ts";
 import { tokenTtlMsMax, tokenTtlMsMin } from "../../model/permissions/token.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { choice, expected } from "../../manifest/schemas/text-schemas.ts";
-import { selectorSchema } from "../requests/request-schemas.ts";
+import { nameSchema, queryCount, selectorSchema } from "../requests/request-schemas.ts";
 import { flag, text, integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
 import { checkGrant } from "../permissions/operator-check.ts";
@@ -56,6 +56,21 @@ export const accessEndpoints = [
     takes: query(closedObject({ name: text })),
     response: json("accessChange"),
     handle: async ({ api, given, isGivenUp }) => valueOf(await api.access.remove(given.name, { isGivenUp })),
+  }),
+  endpoint({
+    method: "GET",
+    path: "/v1/audit",
+    needs: "look",
+    summary: "List the newest changes and container accesses in the fleet, oldest first",
+    takes: query(
+      closedObject({
+        ...v.entriesFromList(["since", "until"], v.exactOptional(queryCount)),
+        user: v.exactOptional(v.pipe(text, v.maxLength(200, expected("a user's name")))),
+        namespace: v.exactOptional(nameSchema),
+      }),
+    ),
+    response: json("audit"),
+    handle: ({ api, given }) => api.audit.list(given),
   }),
 ] as const;
 

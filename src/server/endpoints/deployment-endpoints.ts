@@ -1,6 +1,6 @@
 /** Endpoints that create, change and inspect deployments. */
 import { withReason } from "../../format/event-cause.ts";
-import type { DeploymentKey } from "../../api/deployments.ts";
+import type { DeclareOptions, DeploymentKey } from "../../api/deployments.ts";
 import { ProblemError, valueOf } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { hasWithheld, withheld } from "../../model/permissions/redaction.ts";
@@ -36,6 +36,7 @@ import { isUnchangedSpec } from "../requests/unchanged-spec.ts";
 import { freshnessCheck } from "../http/stale-reads.ts";
 import { checkOperatorRollback, checkOperatorSpec } from "../permissions/operator-check.ts";
 import { noRecheck } from "../permissions/recheck.ts";
+import { formatDeclaration } from "../users/audit-entries.ts";
 
 /** Escapes in JSON can double the size of a document. */
 const specBody = body(specSchema, {
@@ -101,12 +102,13 @@ export const deploymentEndpoints = [
     response: json("write"),
     changesNoSpec: ({ api, given: spec, headers }) =>
       isUnchangedSpec(api.deployments, spec, { ...pinsOf(headers), ...orderIn(headers, spec) }),
-    async handle({ api, caller, key, given: spec, headers, isGivenUp }) {
+    async handle({ api, caller, key, given: spec, headers, isGivenUp, findings }) {
       assertSameDeployment(spec, key);
       assertNotRedacted(spec);
       await refuseDroppedExposure(headers, api.deployments, spec);
-      const options = {
+      const options: DeclareOptions = {
         ...writeOptions({ caller, headers, isGivenUp }),
+        onPrepared: (before, after) => (findings.details = formatDeclaration(before, after)),
         createOnly: headers.get("if-none-match") === "*",
         ...pinsOf(headers),
         ...orderIn(headers, spec),

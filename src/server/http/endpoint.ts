@@ -213,9 +213,18 @@ export interface ApiParts {
   readonly endpoints: readonly Endpoint[];
 }
 
+/** The facts that the audit log needs about a request. A failed request may lack each. */
+export interface Findings {
+  given?: unknown;
+  result?: unknown;
+  /** Replaces the details that the log takes from `given`. */
+  details?: string;
+}
+
 interface Call<Given> extends ApiParts {
   readonly caller: Caller;
   readonly given: Given;
+  readonly findings: Findings;
   readonly headers: Headers;
   /** The path parameters, not yet validated. */
   readonly params: Readonly<Record<string, string>>;
@@ -259,7 +268,11 @@ export interface Endpoint<
   Result = unknown,
 > extends Description<M, Path, Kind, Given, Result> {
   serve(
-    parts: ApiParts & { readonly caller: Caller; readonly witness: RequestObserver },
+    parts: ApiParts & {
+      readonly caller: Caller;
+      readonly witness: RequestObserver;
+      readonly findings: Findings;
+    },
     request: BunRequest<string>,
     server: ApiServer,
   ): Promise<Response | undefined>;
@@ -297,7 +310,8 @@ export function endpoint<
         const end = (): void => abort.abort(withdrawn.reason);
         withdrawn.addEventListener("abort", end, { signal: abort.signal });
       }
-      parts.witness.read(given, abort.signal);
+      parts.findings.given = given;
+      parts.witness.read(abort.signal);
       if (description.method !== "GET" && (await isClientGone(request)))
         throw new ProblemError(givenUpProblem);
       const call = {
@@ -330,6 +344,7 @@ export function endpoint<
           { ...write, changesNoSpec: () => changesNoSpec(call) },
           (mustStop) => handle(Object.assign(call, { isGivenUp: mustStop })),
         );
+        parts.findings.result = result;
         return await response.respond(result, connection);
       } catch (error) {
         abort.abort();

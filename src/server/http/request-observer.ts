@@ -1,6 +1,7 @@
 /** Hooks that observe the lifecycle of one caller's requests, for auditing and limits. */
 import type { Caller, Need } from "../../model/permissions/caller.ts";
 import type { Problem } from "../../model/problems/problem.ts";
+import type { AuditEntry } from "../../api/audit.ts";
 
 /** The observer of one request. */
 export interface RequestObserver {
@@ -9,13 +10,10 @@ export interface RequestObserver {
    * if the caller's permissions cannot change while the connection is open.
    */
   readonly withdrawn?: AbortSignal | undefined;
-  /**
-   * Called with the request's query or body, unless the request is rejected first. `over` aborts when a
-   * streaming response has ended.
-   */
-  read(given: unknown, over: AbortSignal): void;
+  /** Called unless the request is rejected before it is read. `over` aborts when a streaming response has ended. */
+  read(over: AbortSignal): void;
   /** Called when the response, stream or session starts, or with the problem if the request failed. */
-  ended(problem?: Problem): void;
+  ended(problem?: Problem, entry?: AuditEntry): void;
 }
 
 export interface ObservedRoute {

@@ -148,6 +148,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "GET /v1/volumes/snapshots/operations": { query: snapshotQuery },
     "DELETE /v1/volumes/snapshots/operations": { query: snapshotQuery },
     "GET /v1/deployments": { query: `namespace=${namespace}` },
+    "GET /v1/audit": { query: `namespace=${namespace}` },
     "GET /v1/usage/past": { query: `namespace=${namespace}` },
     "GET /v1/watch": { query: `namespace=${namespace}&kinds=deployment,node,namespace,event,usage,document` },
     "POST /v1/watch": { body: { namespace, kinds: ["deployment", "event"] } },

@@ -66,6 +66,13 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
       hasCaughtUp: refuse,
       listen: refuse,
     },
+    audit: {
+      record: refuse,
+      async list(query) {
+        requirePermission(caller, "look", query.namespace);
+        return api.audit.list(query, caller.namespaces ? { namespaces: caller.namespaces } : {});
+      },
+    },
     programs: { serveWith: refuse },
     problems: {
       report: (replica, report) =>

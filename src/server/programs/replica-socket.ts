@@ -103,24 +103,15 @@ export class ReplicaSocket {
       this.#checkWatchLimits(caller);
       this.#watches.set(request, caller.name);
     }
-    let given: unknown;
     return {
       withdrawn: this.#impersonation.revocationSignalOf(caller),
-      read: (read, over) => {
-        given = read;
-        over.addEventListener("abort", () => this.#watches.delete(request));
-      },
-      ended: (problem) => {
+      read: (over) => over.addEventListener("abort", () => this.#watches.delete(request)),
+      ended: (problem, entry) => {
         if (problem !== undefined || request.signal.aborted) this.#watches.delete(request);
-        // Store requests are not audited unless they are forbidden. A program may write to its store many
-        // times a second, which would push all other lines out of the log.
-        if (route.path.startsWith("/v1/stores/") && problem?.code !== "forbidden") return;
-        // A program's successful reports of its own problems and gauges are not audited either.
-        if (route.path.startsWith("/v1/self/") && problem === undefined) return;
         this.#log.served({
           route,
           request,
-          given,
+          entry,
           problem,
           person: caller === this.caller ? null : caller.name,
         });

@@ -4,6 +4,8 @@ import type { AccessChange, AccessView } from "../../model/permissions/access.ts
 import { roles } from "../../model/permissions/caller.ts";
 import { countSchema as count } from "../../wire/schemas/scalars.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
+import type { AuditView } from "../../api/audit.ts";
+import { auditRecordSchema } from "../../wire/rpc/audit.ts";
 
 const names = (description: string) => v.pipe(v.array(v.string()), v.description(description));
 
@@ -57,4 +59,10 @@ const accessChange: Checked<AccessChange> = v.strictObject({
   ),
 });
 
-export const accessResponses = { access, accessChange };
+const audit: Checked<AuditView> = v.strictObject({
+  records: v.array(v.strictObject(auditRecordSchema.entries)),
+  isTruncated: v.pipe(v.boolean(), v.description("True if older records match too.")),
+  unreachable: names("Machines that did not respond."),
+});
+
+export const accessResponses = { access, accessChange, audit };

@@ -134,19 +134,17 @@ export class UserSocket {
       this.#watches.add(request);
     }
     const { promise: responded, resolve } = Promise.withResolvers<void>();
-    let given: unknown;
     return {
       withdrawn: this.#revocation.signal,
-      read: (read, over) => {
-        given = read;
+      read: (over) => {
         over.addEventListener("abort", () => this.#watches.delete(request));
         if (route.path === "/v1/access" && route.method !== "GET") this.#accessChanges.add(responded);
       },
-      ended: (problem) => {
+      ended: (problem, entry) => {
         if (problem !== undefined || request.signal.aborted) this.#watches.delete(request);
         this.#accessChanges.delete(responded);
         resolve();
-        this.#log.served({ route, request, given, problem });
+        this.#log.served({ route, request, entry, problem });
       },
     };
   };

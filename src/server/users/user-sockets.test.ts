@@ -209,7 +209,7 @@ test("an operator who revokes their own access still gets the response", async (
   expect(lines.at(-1)).toMatchObject({
     person: "olga",
     request: "DELETE /v1/access",
-    name: "olga",
+    target: "olga",
     outcome: "ok",
   });
 });
@@ -249,7 +249,7 @@ describe("auditing", () => {
       { message: "a user requested a change", request: `PUT ${db}`, outcome: "ok" },
       { message: "a user accessed a container", request: `GET ${db}/exec`, outcome: "ok" },
       { message: "a user accessed a container", outcome: "not-found" },
-      { message: "a user requested a change", request: `PUT ${db}/scale`, replicas: "0" },
+      { message: "a user requested a change", request: `PUT ${db}/scale`, action: "stop" },
       { message: "a user's request was denied", request: "GET /v1/deployments/blog/db/exec" },
     ]);
     expect([own.length, own.at(-1)?.["times"]]).toEqual([25, 10]);
@@ -261,7 +261,7 @@ describe("auditing", () => {
     await runAgainst(socketOf("pia"), ["plan", "-f", "-"], "name: planned\nimage: web\npull: always\n");
     await as("pia", "volume rm planned/data");
     expect(lines.filter(({ person: user }) => user === "pia")).toMatchObject([
-      { request: "DELETE /v1/volumes", name: "planned", volume: "data" },
+      { request: "DELETE /v1/volumes", target: "default/planned/data" },
     ]);
   });
 

@@ -136,6 +136,8 @@ export const timings: Readonly<Record<keyof typeof methods, Timing>> = {
   releaseImages: "none",
   imagesChanged: "none",
   readDocuments: "none",
+  copyAudit: "none",
+  listAudit: "none",
   appliedRequests: "none",
   invites: "none",
   keysState: "none",

@@ -75,6 +75,7 @@ import { historyResponseSchema } from "./history.ts";
 import { snapshotMethods } from "./snapshots.ts";
 import { trafficReportSchema } from "./traffic.ts";
 import { storageUse } from "./storage-use.ts";
+import { auditMethods } from "./audit.ts";
 
 /** A request for offers. */
 const callRequestSchema = placementRequestSchema;
@@ -511,6 +512,7 @@ export const methods = {
   ...storeMethods,
   ...loadedImageMethods,
   ...imageCopyMethods,
+  ...auditMethods,
   readDocuments,
   invites: { name: "node.invites", request: emptySchema, response: jsonResponseSchema },
   availability: { name: "node.availability", request: availabilityRequestSchema, response: emptySchema },

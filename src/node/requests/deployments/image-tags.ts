@@ -154,7 +154,7 @@ export async function nextPins(
   return pinsField(distinctPins([...fleetPins, ...localPins]));
 }
 
-function pinHistoryOf(held: CurrentDeployment): PinHistory {
+export function pinHistoryOf(held: CurrentDeployment): PinHistory {
   if (!("declaredMs" in held)) return held;
   const pinsOf = ({ templateHash }: { readonly templateHash: string }) =>
     pinsField(held.pins.get(templateHash));

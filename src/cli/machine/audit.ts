@@ -1,0 +1,55 @@
+import type { AuditRecord } from "../../api/audit.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { parseSince } from "../replicas/since.ts";
+import { connect, explicitNamespace, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { flag } from "../terminal/flags.ts";
+import { formatTable } from "../terminal/table.ts";
+
+export function registerAudit(program: Program, context: CliContext): void {
+  const time = flag((text) => parseSince(text, Date.now()));
+  program
+    .command("audit")
+    .option("--since <time>", "start at this time: a duration such as 1d, or 2026-01-31T12:00:00Z", time)
+    .option("--until <time>", "end before this time, which is written as for --since", time)
+    .option("--user <name>", "show only this user, token or program")
+    .option("-A, --all-namespaces", "show all namespaces and the fleet (default, unless a namespace is set)")
+    .action(async ({ allNamespaces, ...filter }, command) => {
+      const flags = command.optsWithGlobals();
+      const namespace = allNamespaces ? undefined : explicitNamespace(command, flags, context);
+      const view = await connect(flags, context).audit(omitUndefined({ ...filter, namespace }));
+      const { records, unreachable, isTruncated } = view;
+      await show(context, flags, view, () =>
+        formatTable(["TIME", "USER", "ACTION", "TARGET", "RESULT", "DETAILS"], records.map(rowOf)),
+      );
+      const note = (text: string): Promise<void> => context.console.writeError(`note: ${text}\n`);
+      if (unreachable.length > 0)
+        await note(`no response from ${unreachable.join(", ")}; records may be missing`);
+      if (isTruncated && records[0])
+        await note(
+          `there are older records; continue with --until ${new Date(records[0].atMs + 1).toISOString()}`,
+        );
+    });
+}
+
+function rowOf({
+  atMs,
+  user,
+  sudoUser,
+  action,
+  target,
+  nodeName,
+  outcome,
+  details,
+}: AuditRecord): readonly string[] {
+  const time = new Date(atMs).toISOString().replace(/\.\d+/, "");
+  const result = outcome === "ok" || outcome === "unknown" ? outcome : `failed: ${outcome}`;
+  return [
+    time,
+    sudoUser === undefined ? user : `${sudoUser} (sudo)`,
+    action,
+    target || nodeName,
+    result,
+    details,
+  ];
+}
