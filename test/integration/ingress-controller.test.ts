@@ -247,3 +247,24 @@ test.skipIf(!hasHaproxy)(
     }
   },
 );
+
+test.skipIf(!hasHaproxy)(
+  "the controller sends a report only once a deployment has had requests",
+  async () => {
+    const { https, node, proxy, client, start } = await rigOf(1);
+    const calls: unknown[] = [];
+    // Only a replica of the ingress may report, and this controller runs as root.
+    client.reportTraffic = async (reports) => (calls.push(reports), {});
+    await node.muster("apply -f -", "name: web\nimage: web\nreplicas: 0\nports: [80]\nhosts: [x.test]");
+    proxy.start();
+    const stop = start();
+    try {
+      const visit = async () => (await visitAt(https, "x.test").catch(() => undefined))?.status;
+      await waitFor("a report", async () => calls.length > 0 || void (await visit()));
+      expect(calls[0]).toEqual([expect.objectContaining({ deployment: "default/web", replicas: [] })]);
+    } finally {
+      await stop();
+      await Promise.all([proxy.close(), node.close()]);
+    }
+  },
+);

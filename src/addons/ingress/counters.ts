@@ -1,8 +1,6 @@
-/**
- * Reads HAProxy's counters from its runtime socket. The columns are described under "CSV format" in HAProxy's
- * management guide.
- */
+/** Reads the counters of HAProxy's backends, for `muster ingress`. */
 import type { Counters } from "../../model/ingress/status.ts";
+import { readStatistics, type SendCommand } from "./haproxy/master.ts";
 
 export interface ProxyCounters {
   /** Uptime of the HAProxy worker process. Each reload starts a new worker, whose counters start at zero. */
@@ -10,24 +8,13 @@ export interface ProxyCounters {
   readonly byBackend: ReadonlyMap<string, Counters>;
 }
 
-/**
- * Returns the counters by backend. `send` sends one command to the runtime socket. Rejects if the response has
- * no counters.
- */
-export async function readCounters(send: (command: string) => Promise<string>): Promise<ProxyCounters> {
-  // `-1 2 -1` selects the statistics row of each backend, and no frontend or server rows.
-  const [info, stat] = await Promise.all([send("show info"), send("show stat -1 2 -1")]);
+/** Returns the counters by backend. Rejects if the response has no counters. */
+export async function readCounters(send: SendCommand): Promise<ProxyCounters> {
+  const [info, rows] = await Promise.all([send("show info"), readStatistics(send, 2)]);
   const seconds = /^Uptime_sec: (\d+)$/m.exec(info)?.[1];
-  const [head = "", ...rows] = stat.trim().split("\n");
-  if (seconds === undefined || !head.startsWith("# pxname,"))
-    throw new Error(`HAProxy returned no counters: ${head.slice(0, 200)}`);
-  const columns = head.slice("# ".length).split(",");
+  if (seconds === undefined) throw new Error(`HAProxy returned no uptime: ${info.slice(0, 200)}`);
   const byBackend = new Map<string, Counters>();
-  for (const row of rows) {
-    // Splitting at commas is safe. HAProxy quotes only descriptions and the texts of server checks, and these
-    // backend rows have neither.
-    const cells = row.split(",");
-    const text = (column: string): string => cells[columns.indexOf(column)] ?? "";
+  for (const text of rows) {
     const count = (column: string): number => Number(text(column)) || 0;
     const isHttp = text("mode") === "http";
     byBackend.set(text("pxname"), {

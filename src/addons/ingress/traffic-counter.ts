@@ -6,7 +6,8 @@ import {
   type RequestCounts,
 } from "../../model/ingress/traffic.ts";
 import { digest, type Backend } from "./desired-state.ts";
-import { totalsRow, type ServerState } from "./haproxy/master.ts";
+import type { Latencies } from "./haproxy/latency.ts";
+import { totalsRow, type ResponseCounter, type ServerState } from "./haproxy/master.ts";
 import { placeholderServer } from "./haproxy/waiting.ts";
 
 /** The requests of one row of the statistics. Without `instance`, the proxy itself has responded. */
@@ -25,7 +26,7 @@ const totalOf = (all: readonly RequestCounts[]): RequestCounts => ({
 
 export class TrafficCounter {
   #worker: number | undefined;
-  #before = new Map<string, ServerState["counts"]>();
+  #before = new Map<string, ServerState["responses"]>();
   #sites: ReadonlyMap<Backend, string> = new Map();
   readonly #tallies = new Map<string, Tally>();
 
@@ -36,17 +37,13 @@ export class TrafficCounter {
   record(worker: number, rows: readonly ServerState[], sites: ReadonlyMap<Backend, string>): void {
     if (worker !== this.#worker) this.#before.clear();
     const byBackend = Map.groupBy(rows, ({ backend }) => backend);
-    for (const [site, backend] of this.#sites)
-      if (site.site.kind === "web" && site.members.length > 0)
-        this.#count(site, byBackend.get(backend) ?? []);
+    for (const [site, backend] of this.#sites) this.#count(site, byBackend.get(backend) ?? []);
     [this.#worker, this.#sites] = [worker, sites];
-    this.#before = new Map(rows.map((row) => [pathOf(row), row.counts]));
+    this.#before = new Map(rows.map((row) => [pathOf(row), row.responses]));
   }
 
   /** Returns the reports of the deployments that had requests since the previous call. */
-  async take(
-    latencies: () => Promise<ReadonlyMap<string, readonly number[]>>,
-  ): Promise<readonly AddressedTrafficReport[]> {
+  async take(latencies: () => Promise<Latencies>): Promise<readonly AddressedTrafficReport[]> {
     const byDeployment = Map.groupBy(this.#tallies.values(), ({ deployment }) => deployment);
     this.#tallies.clear();
     const samples = byDeployment.size === 0 ? undefined : await latencies().catch(() => undefined);
@@ -56,30 +53,28 @@ export class TrafficCounter {
       replicas: [...Map.groupBy(tallies, ({ instance }) => instance)].flatMap(([instance, own]) =>
         instance === undefined ? [] : { instance, ...totalOf(own) },
       ),
-      latenciesMs: resample(
-        tallies.flatMap(({ path, requests }) =>
-          (samples?.get(path) ?? []).map((ms, _, all) => ({ ms, weight: requests / all.length })),
-        ),
-      ),
+      latenciesMs: drawSamples(tallies, samples),
     }));
   }
 
-  #count({ deployment, members }: Backend, rows: readonly ServerState[]): void {
-    const growth = (row: ServerState, counter: "responses" | "errors" | "unanswered"): number =>
-      Math.max(0, (row.counts?.[counter] ?? 0) - (this.#before.get(pathOf(row))?.[counter] ?? 0));
+  #count({ deployment, members, site }: Backend, rows: readonly ServerState[]): void {
+    const growth = (row: ServerState, ...counters: readonly ResponseCounter[]): number => {
+      const [now, before] = [row.responses, this.#before.get(pathOf(row))];
+      return Math.max(0, sum(counters.map((one) => (now?.[one] ?? 0) - (before?.[one] ?? 0))));
+    };
     const totals = rows.find(({ name }) => name === totalsRow);
-    if (totals === undefined) return;
+    // A verifier's backend has no members.
+    if (totals === undefined || site.kind !== "web" || members.length === 0) return;
     const servers = rows.filter((row) => row !== totals && row.name !== placeholderServer.name);
-    let proxyErrors = Math.max(
-      0,
-      growth(totals, "errors") - sum(servers.map((row) => growth(row, "errors"))),
-    );
+    const replicaErrors = sum(servers.map((row) => growth(row, "errors")));
+    let proxyErrors = Math.max(0, growth(totals, "errors") - replicaErrors);
     for (const row of servers) {
       // HAProxy also counts a reset WebSocket and some clients that leave. Unlike an unanswered request, neither
       // gets a 5xx status from the proxy.
-      const unanswered = Math.min(growth(row, "unanswered"), proxyErrors);
+      const unanswered = Math.min(growth(row, "failed", "unconnected"), proxyErrors);
       proxyErrors -= unanswered;
-      const [requests, errors] = [growth(row, "responses") + unanswered, growth(row, "errors") + unanswered];
+      const requests = growth(row, "valid", "interim") + unanswered;
+      const errors = growth(row, "errors") + unanswered;
       const [key, instance = ""] = row.name.split("_");
       const member = requests === 0 ? undefined : members.find((one) => digest(one.deployment) === key);
       if (member) this.#add({ deployment: member.deployment, path: pathOf(row), instance, requests, errors });
@@ -95,13 +90,13 @@ export class TrafficCounter {
   }
 }
 
-/** Draws samples in proportion to their weights (systematic resampling), because sites differ in their sampling rates. */
-function resample(samples: readonly { readonly ms: number; readonly weight: number }[]): readonly number[] {
-  const count = Math.min(samples.length, latencySamplesMax);
-  const step = sum(samples.map(({ weight }) => weight)) / count;
-  const drawn: number[] = [];
-  let ahead = Math.random() * step;
-  for (const { ms, weight } of samples)
-    for (ahead -= weight; ahead < 0 && drawn.length < count; ahead += step) drawn.push(ms);
-  return drawn;
+/** Each server contributes in proportion to its requests, because sites differ in their sampling rates. */
+function drawSamples(tallies: readonly Tally[], samples: Latencies | undefined): readonly number[] {
+  const share = Math.min(1, latencySamplesMax / totalOf(tallies).requests);
+  let owed = Math.random();
+  return tallies.flatMap(({ path, requests }) => {
+    const own = samples?.get(path) ?? [];
+    owed = (owed % 1) + requests * share;
+    return Array.from({ length: Math.floor(owed) }).flatMap((_, index) => own[index % own.length] ?? []);
+  });
 }

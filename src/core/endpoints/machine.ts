@@ -29,6 +29,7 @@ export interface Followed {
    * last known value.
    */
   readonly isFresh: boolean;
+  readonly leader?: NodeId | undefined;
 }
 
 export class EndpointsMachine implements Machine<EndpointsInput, EndpointsEffect> {
@@ -50,11 +51,12 @@ export class EndpointsMachine implements Machine<EndpointsInput, EndpointsEffect
   current(deployment: DeploymentId): Followed | undefined {
     const watch = this.#follower.watches.get(deployment);
     if (watch === undefined) return undefined;
-    return { deployment, endpoints: endpointsIn(watch.listing), isFresh: watch.isFresh };
-  }
-
-  leaderOf(deployment: DeploymentId): NodeId | undefined {
-    return this.#follower.watches.get(deployment)?.publisher;
+    return {
+      deployment,
+      endpoints: endpointsIn(watch.listing),
+      isFresh: watch.isFresh,
+      leader: watch.publisher,
+    };
   }
 
   all(): readonly Followed[] {

@@ -124,11 +124,6 @@ export class EndpointsDriver {
     return this.#machine.current(deployment);
   }
 
-  /** Returns the leader that sends the updates of a followed deployment. */
-  leaderOf(deployment: DeploymentId): NodeId | undefined {
-    return this.#machine.leaderOf(deployment);
-  }
-
   all(): readonly Followed[] {
     return this.#machine.all();
   }

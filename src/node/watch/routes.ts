@@ -9,6 +9,7 @@ import { RouteFeed, type VersionedRoute } from "../../core/watch/route-feed.ts";
 import type { Version } from "../../core/endpoints/protocol.ts";
 import { deploymentOf, type DeploymentId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { ingressName } from "../../model/ingress/status.ts";
+import type { AddressedTrafficReport } from "../../model/ingress/traffic.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Peers } from "../peers/peers.ts";
 import { usesCertificate } from "../../model/ingress/claims.ts";
@@ -50,6 +51,7 @@ const discoveryTimeoutMs = 5_000;
 const numbersPerStream = 2 ** 32;
 const streamsMax = 2 ** 20;
 const confirmPollMs = 10;
+const trafficTimeoutMs = 1_000;
 
 export interface RoutesPorts extends LeaderlessPorts {
   readonly clock: Clock;
@@ -62,7 +64,7 @@ export interface RoutesPorts extends LeaderlessPorts {
     "all" | "current" | "follow" | "unfollow" | "listenLast" | "doubtAbsenceOf" | "isConnecting"
   >;
   readonly fleetPrefix: string;
-  readonly peers: Pick<Peers, "handle">;
+  readonly peers: Pick<Peers, "handle" | "call">;
   readonly runsIngress: () => boolean;
 }
 
@@ -155,6 +157,16 @@ export class Routes {
     if (!reader.feed.ack(n)) return false;
     for (const wait of reader.waits) if (wait.n <= n) wait.end();
     return true;
+  }
+
+  /** Sends a report to the leader from which the route comes, so that even a partial view needs no lookup. */
+  reportTraffic({ deployment, ...report }: AddressedTrafficReport): void {
+    const { endpointsDriver, discovery, peers } = this.#ports;
+    const { leader, endpoints } = endpointsDriver.current(idOfName(deployment)) ?? {};
+    if (leader && endpoints && (discovery.known(leader)?.meta.protocolVersions[1] ?? 0) >= 7)
+      peers
+        .call(leader, methods.traffic, { group: endpoints.group, report }, trafficTimeoutMs)
+        .catch(() => {});
   }
 
   isCertificate({ namespace, name }: DocumentKey): boolean {

@@ -13,7 +13,6 @@ import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { WatchDriver, type WatchDriverPorts } from "./watch-driver.ts";
 import { StatusPublisher, type StatusPublisherPorts } from "./status-publisher.ts";
 import { ValueLines, type ValueLinesPorts } from "./value-lines.ts";
-import { relayTraffic, serveTrafficReports, type TrafficRelayPorts } from "./traffic-relay.ts";
 import type { AddressedTrafficReport } from "../../model/ingress/traffic.ts";
 import { DocumentNames } from "./document-names.ts";
 import { anySelects, exactNamespaces } from "../../model/permissions/namespace-pattern.ts";
@@ -22,7 +21,6 @@ export const readersMax = 100;
 
 export type WatchServicePorts = StatusPublisherPorts &
   RoutesPorts &
-  TrafficRelayPorts &
   ValueLinesPorts &
   Omit<WatchDriverPorts, "publisher">;
 
@@ -46,7 +44,6 @@ export class WatchService implements WatchApi {
     this.#routes = new Routes(ports);
     this.#publisher = new StatusPublisher(ports);
     this.#values = new ValueLines(ports);
-    serveTrafficReports(ports);
   }
 
   open(query: WatchQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem> {
@@ -102,7 +99,7 @@ export class WatchService implements WatchApi {
   }
 
   reportTraffic(report: AddressedTrafficReport): void {
-    relayTraffic(this.#ports, report);
+    this.#routes.reportTraffic(report);
   }
 
   isCertificate(document: DocumentKey): boolean {

@@ -20,11 +20,10 @@ export function latencyRules(directory: string): readonly string[] {
   ];
 }
 
-/** Removes the samples from HAProxy, and returns their milliseconds by `backend/server`. */
-export async function takeLatencies(
-  send: SendCommand,
-  directory: string,
-): Promise<ReadonlyMap<string, readonly number[]>> {
+/** Milliseconds by `backend/server`. */
+export type Latencies = ReadonlyMap<string, readonly number[]>;
+
+export async function takeLatencies(send: SendCommand, directory: string): Promise<Latencies> {
   const entries = await send(`show map ${directory}/${latencyFile}`);
   await send(`clear map ${directory}/${latencyFile}`);
   // The pattern skips a negative time, which follows a step of the clock.

@@ -16,6 +16,12 @@ export interface Processes {
   readonly old: readonly number[];
 }
 
+/**
+ * `valid` counts the responses from 2xx to 5xx, `interim` those with 1xx, and `errors` those with 5xx. `failed` counts
+ * malformed and missing responses, and `unconnected` the requests whose last attempt got no connection.
+ */
+export type ResponseCounter = "valid" | "interim" | "errors" | "failed" | "unconnected";
+
 export interface ServerState {
   readonly backend: string;
   readonly name: string;
@@ -24,10 +30,7 @@ export interface ServerState {
   readonly retiredMs: number | undefined;
   /** The health check result. Absent before the first check finishes, and for a server without checks. */
   readonly check?: Pick<BackendStatus, "state" | "reason">;
-  /** The numbers of valid responses, and of those that were malformed or timed out. */
-  readonly responses?: { readonly valid: number; readonly failed: number };
-  /** The numbers of responses, of those with a 5xx status, and of requests whose last attempt got no response. */
-  readonly counts?: { readonly responses: number; readonly errors: number; readonly unanswered: number };
+  readonly responses?: Readonly<Record<ResponseCounter, number>>;
   /** Whether a response has failed since the last valid one. Set by `withFailing`. */
   readonly isFailing?: boolean;
 }
@@ -85,33 +88,37 @@ export async function readProcesses(send: SendCommand): Promise<Processes> {
   return { reloads: Number(reloads), hasFailed, current, old: former.filter((pid) => pid !== current) };
 }
 
-export async function readServers(send: SendCommand, withTotals = false): Promise<readonly ServerState[]> {
-  // The type 4 selects the server rows of all proxies, and 6 adds the backend rows.
-  const [head = "", ...rows] = (await send(`show stat -1 ${withTotals ? 6 : 4} -1`)).split("\n");
+/**
+ * Returns the statistics of all backends (type 2), servers (4) or both (6). Each row is a function from a column to
+ * its cell. The columns are described under "CSV format" in HAProxy's management guide.
+ */
+export async function readStatistics(send: SendCommand, type: 2 | 4 | 6) {
+  const [head = "", ...rows] = (await send(`show stat -1 ${type} -1`)).trim().split("\n");
   if (!head.startsWith("# pxname,svname,"))
-    throw new Error(`unexpected response from HAProxy to "show stat": ${head}`);
-  const columns = ["scur", "eresp", "status", "lastchg", "check_status", "hrsp_2xx", "hrsp_other"];
-  const indexOf = (column: string): number => head.split(",").indexOf(column);
-  const [sessions = 0, failed = 0, status = 0, age = 0, check = 0, first = 0, end = 0] = columns.map(indexOf);
-  const [informational, errors, unconnected] = [indexOf("hrsp_1xx"), indexOf("hrsp_5xx"), indexOf("econ")];
+    throw new Error(`unexpected response from HAProxy to "show stat": ${head.slice(0, 200)}`);
+  const columns = new Map(head.split(/[ ,]/).map((column, index) => [column, index - 1]));
+  // Later columns of a server's row may have quoted commas.
+  const end = type === 2 ? undefined : columns.get("hrsp_other");
   return rows
     .map((row) => row.split(",", end))
-    .map((cells) => ({
-      backend: cells[0] ?? "",
-      name: cells[1] ?? "",
-      sessions: Number(cells[sessions]),
-      retiredMs: cells[status]?.startsWith("MAINT") ? Number(cells[age]) * 1000 : undefined,
-      ...checkOf(cells[status] ?? "", cells[check] ?? ""),
-      responses: {
-        valid: cells.slice(first).reduce((sum, cell) => sum + Number(cell), 0),
-        failed: Number(cells[failed]),
-      },
-      counts: {
-        responses: cells.slice(informational).reduce((sum, cell) => sum + Number(cell), 0),
-        errors: Number(cells[errors]),
-        unanswered: Number(cells[failed]) + Number(cells[unconnected]),
-      },
-    }));
+    .map((cells) => (column: string) => cells[columns.get(column) ?? -1] ?? "");
+}
+
+export async function readServers(send: SendCommand, withTotals = false): Promise<readonly ServerState[]> {
+  return (await readStatistics(send, withTotals ? 6 : 4)).map((cell) => ({
+    backend: cell("pxname"),
+    name: cell("svname"),
+    sessions: Number(cell("scur")),
+    retiredMs: cell("status").startsWith("MAINT") ? Number(cell("lastchg")) * 1000 : undefined,
+    ...checkOf(cell("status"), cell("check_status")),
+    responses: {
+      valid: [2, 3, 4, 5].reduce((sum, digit) => sum + Number(cell(`hrsp_${digit}xx`)), 0),
+      interim: Number(cell("hrsp_1xx")),
+      errors: Number(cell("hrsp_5xx")),
+      failed: Number(cell("eresp")),
+      unconnected: Number(cell("econ")),
+    },
+  }));
 }
 
 /** Sets `isFailing`, by comparing two readings of the servers. A reload resets the counters, and so clears it. */
@@ -144,10 +151,8 @@ function checkOf(status: string, checkStatus: string): Pick<ServerState, "check"
   return status.startsWith("UP") && /^L\dOK$/.test(result) ? { check: { state: "up" } } : {};
 }
 
-export async function readWorker(
-  send: SendCommand,
-  map: string,
-): Promise<Worker & { readonly rows: readonly ServerState[] }> {
+/** Returns a `Worker`, and in `rows` the statistics of its servers and backends. */
+export async function readWorker(send: SendCommand, map: string) {
   const entries = (await send(`show map ${map}`)).matchAll(/^0x\w+ (\S+) (\S+)$/gm);
   const rows = await readServers(send, true);
   return {

@@ -177,6 +177,10 @@ function installCohortHandlers(ports: HandlerPorts): void {
     cohortMembers.get(group)?.feed({ kind: "standby-changed", node });
     return {};
   });
+  peers.handle(methods.traffic, (_from, { group, report }) => {
+    cohortMembers.get(group)?.feed({ kind: "traffic", report });
+    return {};
+  });
   peers.handle(methods.foundCopies, async (_from, { deployment }) => localCopies(ports.disks, deployment));
   peers.handle(methods.claimLock, async (_from, { group, claim, isWaiting }) => {
     const member = await cohortMembers.joined(group);
