@@ -7,7 +7,9 @@
  * connection for each request with a body, and the other proxies do not. The exit code is 1 if a ratio is
  * below its minimum.
  *
- * Run as root: `bun bench/ingress.ts [--rounds 30] [--seconds 1] [--only get|post|upload]`.
+ * With `--against BINARY`, the only baseline is the ingress of that build, in a second lab.
+ *
+ * Run as root: `bun bench/ingress.ts [--rounds 30] [--seconds 1] [--only get|post|upload] [--against BINARY]`.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -18,6 +20,7 @@ import {
   bufferSettings,
 } from "../src/addons/ingress/haproxy/buffers.ts";
 import { section } from "../src/addons/ingress/haproxy/syntax.ts";
+import { defined } from "../src/model/assert.ts";
 import { mustRun } from "../test/e2e/binary.ts";
 import { IngressLab, proxyByHand, selfSigned, defaultProxyTag } from "../test/e2e/ingress-lab.ts";
 
@@ -26,6 +29,7 @@ const { values } = parseArgs({
     rounds: { type: "string", default: "30" },
     seconds: { type: "string", default: "1" },
     only: { type: "string" },
+    against: { type: "string" },
   },
 });
 const host = "shop.example.org";
@@ -88,9 +92,14 @@ const manualConfigs = {
   ),
   bare: configOf("", ""),
 };
-const ports = { entrance: 443, hand: 9443, bare: 9444, buffers: 9445 };
-const names = ["entrance", "hand", "buffers", "bare"] as const;
-type Name = (typeof names)[number];
+const ports = { entrance: 443, against: 443, hand: 9443, bare: 9444, buffers: 9445 };
+type Name = keyof typeof ports;
+const manualNames = values.against === undefined ? (["hand", "buffers", "bare"] as const) : [];
+/** The proxies in the order of an even round. The first is the baseline for the minimum. */
+const names: readonly Name[] =
+  values.against === undefined ? ["hand", "entrance", "buffers", "bare"] : ["against", "entrance"];
+/** Minimum throughput of the ingress in every workload, as a fraction of that of the other build. */
+const againstMinRatio = 0.97;
 
 interface Round {
   readonly perSecond: number;
@@ -101,15 +110,16 @@ const quantile = (numbers: readonly number[], share: number): number =>
   numbers.toSorted((a, b) => a - b)[Math.floor(numbers.length * share)] ?? 0;
 
 const scripts = mkdtempSync(`${tmpdir()}/bench-entrance-`);
-const lab = await IngressLab.up("bentr", 1, { productionTimers: true });
+const labs: IngressLab[] = [];
+const labOf = (name: Name): IngressLab => defined(labs[name === "against" ? 1 : 0], "a lab");
 
 /**
  * Returns the CPU time of all threads in a deployment's containers. For the ingress, this includes the
  * ingress controller.
  */
-function cpuNs(name: string): number {
-  const threads = lab.fleet
-    .containers(name)
+function cpuNs(name: Name): number {
+  const threads = labOf(name)
+    .fleet.containers(name === "against" ? "entrance" : name)
     .flatMap(({ pids }) => pids)
     .flatMap((pid) =>
       readdirSync(`/proc/${pid}/task`).map((thread) => `/proc/${pid}/task/${thread}/schedstat`),
@@ -125,7 +135,7 @@ async function load(name: Name, { method, bodyBytes }: Workload): Promise<Round>
       ? [`https://${host}:${ports[name]}/`]
       : ["--timeout", "30s", "-s", script, `https://${uploadHost}:${ports[name]}/`];
   const before = cpuNs(name);
-  const output = await mustRun(lab.asClient("wrk", "-t1", "-c32", `-d${values.seconds}s`, ...target));
+  const output = await mustRun(labOf(name).asClient("wrk", "-t1", "-c32", `-d${values.seconds}s`, ...target));
   if (/Non-2xx|Socket errors/.test(output)) throw new Error(`requests to ${name} failed:\n${output}`);
   return {
     perSecond: Number(/Requests\/sec:\s+([\d.]+)/.exec(output)?.[1]),
@@ -134,11 +144,9 @@ async function load(name: Name, { method, bodyBytes }: Workload): Promise<Round>
 }
 
 async function compare(workload: Workload): Promise<void> {
-  const rounds: Record<Name, Round[]> = { entrance: [], hand: [], buffers: [], bare: [] };
+  const rounds: Record<Name, Round[]> = { entrance: [], against: [], hand: [], buffers: [], bare: [] };
   for (let round = 0; round < Number(values.rounds); round += 1)
-    for (const name of round % 2 === 0
-      ? (["hand", "entrance", "buffers", "bare"] as const)
-      : (["bare", "buffers", "entrance", "hand"] as const))
+    for (const name of round % 2 === 0 ? names : names.toReversed())
       rounds[name].push(await load(name, workload));
   console.log(`${workload.method} with a body of ${workload.bodyBytes} bytes`);
   for (const name of names) {
@@ -154,14 +162,17 @@ async function compare(workload: Workload): Promise<void> {
     const shares = rounds[name].map(({ perSecond }, at) => (rounds.entrance[at]?.perSecond ?? 0) / perSecond);
     const [low, share, high] = [0.25, 0.5, 0.75].map((at) => quantile(shares, at).toFixed(2));
     console.log(`    the ingress has ${share} of that throughput; interquartile range: ${low} to ${high}`);
-    if (name !== "hand" || workload.minRatio === undefined) continue;
-    const isMet = Number(share) >= workload.minRatio;
-    console.log(`    the minimum of ${workload.minRatio} is ${isMet ? "met" : "missed"}`);
+    const minRatio = name === "against" ? againstMinRatio : workload.minRatio;
+    if (name !== names[0] || minRatio === undefined) continue;
+    const isMet = Number(share) >= minRatio;
+    console.log(`    the minimum of ${minRatio} is ${isMet ? "met" : "missed"}`);
     if (!isMet) process.exitCode = 1;
   }
 }
 
-try {
+async function startLab(subject: string, programs: Readonly<Record<string, string>>): Promise<void> {
+  const lab = await IngressLab.up(subject, 1, { productionTimers: true, programs });
+  labs.push(lab);
   const [tag, pem] = await Promise.all([
     defaultProxyTag(),
     selfSigned(`DNS:${host}`),
@@ -173,7 +184,7 @@ try {
   await lab.apply({ name: "web", hosts: [host], ports: [8080], ...proxyByHand(tag, backend, pem) });
   await lab.apply({ name: "sink", hosts: [uploadHost], ports: [8080], ...proxyByHand(tag, sink, pem) });
   await Promise.all(
-    (["hand", "buffers", "bare"] as const).map((name) =>
+    manualNames.map((name) =>
       lab.apply({
         name,
         ports: [`${ports[name]}:8443`],
@@ -183,9 +194,13 @@ try {
     ),
   );
   await Promise.all([lab.untilServed(host), lab.untilServed(uploadHost)]);
+}
 
+try {
+  await startLab("bentr", {});
+  if (values.against !== undefined) await startLab("against", { n1: values.against });
   for (const workload of workloads) await compare(workload);
 } finally {
   rmSync(scripts, { recursive: true });
-  await lab.down();
+  for (const lab of labs) await lab.down();
 }
