@@ -221,6 +221,16 @@ test.if(isLong)(
   },
 );
 
+test("an application does not survive while a dependency is stopped or deleted", async () => {
+  await boot(3);
+  await apply(manifests("db", "web\nafter: { db: ready }"));
+  expect(await ps()).toBe("shop survives the loss of any one machine\n");
+  for (const command of ["stop", "delete --yes"]) {
+    expect((await muster(`${command} shop/db --wait`)).code).toBe(0);
+    expect(await ps()).toMatch(/^shop is down: db (?!.*survives)/s);
+  }
+});
+
 test("services that keep apart on as many machines each stop with their own, until one more joins", async () => {
   await boot(3);
   const apart = (name: string, ...others: readonly string[]): string =>

@@ -82,7 +82,31 @@ test.each<[string, string, Given]>([
     "down: web has no ready replica",
     [input({ ...watched("web", [ended], hosts), failingPercent: 100 }, failed)],
   ],
-  ["a stopped database", "down: db is not serving", [web, watched("db", [])]],
+  ["a stopped database", "down: db is stopped", [web, watched("db", [])]],
+  ["a deleted database", "down: db does not exist", [web]],
+  [
+    "a deleted database and a crashing client",
+    "down: db does not exist",
+    [{ ...web, replicas: [crashing], running: 0 }],
+  ],
+  [
+    "a deleted database and a stopped client",
+    "idle",
+    [watched("web", [], { after: { "shop/db": "ready" } })],
+  ],
+  ["requests that fail for a deleted database", "down: db does not exist", [{ ...web, failingPercent: 100 }]],
+  ["an expired migration", "serving", [web, db]],
+  [
+    "a stopped optional database",
+    "serving",
+    [{ ...web, labels: { "muster.optional": "db" } }, watched("db", [])],
+  ],
+  ["a database in an unlisted namespace", "serving", [{ ...web, after: { "data/db": "ready" } }]],
+  [
+    "a database that is about to be created",
+    "not serving yet",
+    [{ ...web, replicas: [], running: 0, awaits: { "shop/db": "ready" } }],
+  ],
   [
     "a starting database",
     "not serving yet",
@@ -116,6 +140,7 @@ test.each<[string, string, Given]>([
     "down: machine n3 is down",
     [
       { ...web, outline: { ...outline, heldVolumes: ["up"] } },
+      db,
       watched("volume--up", [lost], { outline: { ...outline, isHolder: true } }),
     ],
   ],
@@ -165,6 +190,11 @@ test.each<[string, string, Given]>([
 ])("an application with %s is %s", (_, text, given) => {
   const own = groupByApplication(rate(given)).filter(({ namespace }) => namespace === "shop");
   expect(own.map(formatApplicationHealth)).toEqual([`shop is ${text}`]);
+});
+
+test("a minority does not report an unlisted dependency as missing", () => {
+  const minority = [nodeView("n1"), nodeView("n2", { status: "dead" }), nodeView("n3", { status: "dead" })];
+  expect(rateDeployments([input(web)], minority).get("shop/web")?.health.severity).toBe("ok");
 });
 
 test("the problems of a dead machine form one group, without a migration that failed earlier", () => {

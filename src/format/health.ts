@@ -16,10 +16,16 @@ export function formatSeverity({ severity, serving }: Health): string {
   return serving === "yes" ? "serving, at risk" : "needs attention";
 }
 
+const blockers = {
+  missing: { state: "does not exist", next: "apply it again, or remove the dependency" },
+  stopped: { state: "is stopped", next: "start it with muster scale, or remove the dependency" },
+} as const;
+
 /** Returns why a deployment with ready replicas does not serve, such as `needs shop/db, which is not serving`. */
-export function formatBlocked({ blockedBy, serving }: Health): string | undefined {
+export function formatBlocked({ blockedBy, blocker, serving }: Health): string | undefined {
   const state = serving === "unknown" ? "whose state is unknown" : "which is not serving";
-  return blockedBy && `needs ${shortName(blockedBy)}, ${state}`;
+  const text = blocker === undefined ? state : `which ${blockers[blocker].state}: ${blockers[blocker].next}`;
+  return blockedBy && `needs ${shortName(blockedBy)}, ${text}`;
 }
 
 /** Returns the heading of a group, such as `machine n2 is down`. Names in `namespace` are shown without it. */
@@ -28,6 +34,8 @@ export function formatCause({ cause, members, severity }: CauseGroup, namespace?
     return `machine ${sanitize(cause.name)} is down${isShortId(cause.name) ? " or no longer exists" : ""}`;
   if (cause.kind === "disk") return `the disk of ${sanitize(cause.name)} is nearly full`;
   const name = shortName(cause.name, namespace);
+  const blocker = members.find(({ health }) => health.blocker !== undefined)?.health.blocker;
+  if (blocker !== undefined) return `${name} ${blockers[blocker].state}`;
   const root = members.find((one) => one.name === cause.name);
   if (root !== undefined) return `${name} ${formatFault(root)}`;
   if (severity === "unknown") return `${name} has no leader`;

@@ -64,7 +64,12 @@ test("problems with one cause are one message, and a client does not recover bef
 });
 
 test("every service gets the severity, also if the cause is in a namespace that is not reported", () => {
-  const messages = listen()(15, web, watched("entrance", [crashing], { namespace: "muster" }));
+  const messages = listen()(
+    15,
+    web,
+    watched("db", [ready]),
+    watched("entrance", [crashing], { namespace: "muster" }),
+  );
   const bodyOf = (service: (typeof services)[number]): string =>
     postOf({ service, url: "https://example.org/topic" }, defined(messages[0], "a message"), 0).body;
   for (const service of services)

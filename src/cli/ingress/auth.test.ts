@@ -29,7 +29,7 @@ test.each([
       expect.objectContaining({ name: "wiki", health: expect.objectContaining(health) }),
     );
     const text = await run(`inspect ${own}/wiki`);
-    expect(text.includes(`needs ${service}, which is not serving`)).toBe(isBlocked);
+    expect(text.includes(`needs ${service}, which `)).toBe(isBlocked);
   };
   await expectBlocked(true);
   await run(`apply -n ${theirs} -f - --wait`, { name: "sso", image: "web", programs: { entrance: [] } });

@@ -3,6 +3,7 @@ import { withPlaceholders } from "../../model/deployment/listed-deployment.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import { withProblems, type DiagnosisContext } from "../../model/problems/diagnosis.ts";
 import {
+  blockedHealth,
   healthInputOf,
   rateDeployments,
   type RatedDeployment,
@@ -14,21 +15,21 @@ import { ingressProgram } from "../../model/ingress/site.ts";
 
 export function rateListed(
   views: readonly DeploymentView[],
-  { nodes = [], others, lacksIngress = false, emptyNamespaces = [] }: RelatedState,
+  { nodes = [], others, missing }: RelatedState,
   context: DiagnosisContext,
 ): ReadonlyMap<DeploymentName, RatedDeployment> {
   const all = [...others.map(withPlaceholders), ...views];
   const rated = rateDeployments(
     all.map((view) => healthInputOf(withProblems(view, context))),
     nodes,
-    new Set([...all.map(({ namespace }) => namespace), ...emptyNamespaces]),
+    (name) => missing.has(name),
   );
-  return lacksIngress ? new Map(rated.values().map((one) => [one.name, withoutIngress(one)])) : rated;
+  if (!missing.has(ingressProgram)) return rated;
+  return new Map(rated.values().map((one) => [one.name, withoutIngress(one)]));
 }
 
 function withoutIngress(rated: RatedDeployment): RatedDeployment {
   const isPublished = rated.view?.ports.some(({ published }) => published !== undefined) === true;
   if (!hasHosts(rated) || isPublished || rated.health.serving !== "yes") return rated;
-  const cause = { kind: "deployment", name: ingressProgram } as const;
-  return { ...rated, health: { severity: "down", serving: "no", cause, blockedBy: ingressProgram } };
+  return { ...rated, health: blockedHealth(ingressProgram) };
 }

@@ -1,9 +1,13 @@
 /** Fetches the fleet state that is needed to predict what stops if one machine is lost. */
 import { verifiersOf } from "../../model/ingress/verifiers.ts";
-import { anySelects } from "../../model/permissions/namespace-pattern.ts";
 import type { LossAnswer, SourceOf } from "../../format/machine-loss.ts";
-import { dependenciesOf, hasHosts, machineLossOf } from "../../model/availability/machine-loss.ts";
-import type { Edit, Subject } from "../../model/availability/risk.ts";
+import {
+  dependenciesOf,
+  hasHosts,
+  machineLossOf,
+  servicesNeededBy,
+} from "../../model/availability/machine-loss.ts";
+import type { Edit, MachineLoss, Subject } from "../../model/availability/risk.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { portsOf, sharedVolumesOf } from "../../model/deployment/template.ts";
@@ -11,6 +15,7 @@ import type { DeploymentName } from "../../model/ids.ts";
 import { namespaceOf } from "../../model/ingress/owners.ts";
 import { ingressKey } from "../../model/ingress/status.ts";
 import type { NetworkView } from "../../model/network/network-views.ts";
+import type { RatedDeployment } from "../../model/problems/health.ts";
 import { ignoreRefusal, hasCode } from "../../model/problems/problem.ts";
 import { csiVolumesOf } from "../../model/storage/csi.ts";
 import type { NodeView } from "../../model/views.ts";
@@ -25,6 +30,7 @@ export interface LossQuestion {
   readonly deleted?: ReadonlySet<DeploymentName>;
   readonly network: NetworkView | undefined;
   readonly related?: RelatedState;
+  readonly rated?: ReadonlyMap<DeploymentName, RatedDeployment>;
 }
 
 export interface RelatedState {
@@ -32,10 +38,8 @@ export interface RelatedState {
   readonly nodes: readonly NodeView[] | undefined;
   /** The deployments of the other namespaces that the specs depend on. */
   readonly others: readonly ListedDeployment[];
-  /** A spec has hosts, and the fleet certainly has no ingress. */
-  readonly lacksIngress?: boolean;
-  /** The namespaces of verifiers that the caller may read, and that have no deployment. */
-  readonly emptyNamespaces?: readonly string[];
+  /** The dependencies, including verifiers and the ingress, that certainly do not exist. */
+  readonly missing: ReadonlySet<DeploymentName>;
 }
 
 export async function readRelatedState(
@@ -48,27 +52,29 @@ export async function readRelatedState(
     client.nodes(isSelective ? {} : { scope: "view" }).catch(ignoreRefusal),
     readDependencies(client, specs),
   ]);
-  const listed = new Set([...specs, ...others].map(({ namespace }) => namespace));
-  const unlisted = specs
-    .flatMap(verifiersOf)
-    .map(namespaceOf)
-    .filter((one) => !listed.has(one));
-  const namespaces = unlisted.length === 0 ? [] : (await client.self()).namespaces;
-  const related = { nodes, others, emptyNamespaces: unlisted.filter((one) => anySelects(namespaces, one)) };
-  const isListed = [...specs, ...others].some((one) => deploymentName(one) === deploymentName(ingressKey));
-  if (isListed || !specs.some(hasHosts)) return related;
-  // A list omits what the caller may not read.
-  const lacksIngress = await client.inspect(ingressKey).then(
-    ({ status }) => status !== "active",
-    (error: unknown) => hasCode(error, "not-found"),
+  const listed = new Set([...specs, ...others].map(deploymentName));
+  const needed = new Set(
+    specs.flatMap((spec) => [
+      ...servicesNeededBy(spec),
+      ...(hasHosts(spec) ? [deploymentName(ingressKey)] : []),
+    ]),
   );
-  return { ...related, lacksIngress };
+  // A list omits what the caller may not read, and what only unreachable nodes know.
+  const missing = await Promise.all(
+    [...needed.difference(listed)].map((name) =>
+      client.find({ namespace: namespaceOf(name), name: name.slice(name.indexOf("/") + 1) }).then(
+        ({ status }) => (status === "active" ? [] : [name]),
+        (error: unknown) => (hasCode(error, "not-found") ? [name] : []),
+      ),
+    ),
+  );
+  return { nodes, others, missing: new Set(missing.flat()) };
 }
 
 /** Omits a namespace in which a deployment has no leader, because any answer for it would be a guess. */
 export async function readMachineLoss(
   client: MusterClient,
-  { listed, planned = [], deleted, network, related }: LossQuestion,
+  { listed, planned = [], deleted, network, related, rated }: LossQuestion,
 ): Promise<LossAnswer> {
   const asked = new Map(subjectsOf(listed).map((one) => [deploymentName(one.spec), one]));
   for (const spec of planned)
@@ -90,7 +96,9 @@ export async function readMachineLoss(
       placement: placement?.nodes,
       deleted,
       network,
-    });
+    }).map((loss): MachineLoss =>
+      rated?.get(deploymentName(loss.spec))?.health.blocker === undefined ? loss : { ...loss, isDown: true },
+    );
   return {
     losses: (losses ?? []).filter(
       ({ spec }) => asked.has(deploymentName(spec)) && !unknown.has(spec.namespace),

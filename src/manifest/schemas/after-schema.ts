@@ -3,6 +3,7 @@
  * detects dependencies that can never be satisfied.
  */
 import type { DeploymentName } from "../../model/ids.ts";
+import { deletesItself } from "../../model/jobs/job.ts";
 import {
   cycleThrough,
   formatCycle,
@@ -112,6 +113,11 @@ export function orderFaults(
         faults.push({
           ...placeOf(name, other),
           message: `${other} never ends, because it has restart: always; set its restart to on-failure or never`,
+        });
+      else if (condition !== "ended" && deletesItself(known.get(other)?.job))
+        faults.push({
+          ...placeOf(name, other),
+          message: `${other} is deleted when it expires, so it cannot stay ${condition}; wait for its end instead`,
         });
     const cycle = reported.has(name) || acyclic.has(name) ? undefined : cycleThrough(name, awaitedBy);
     if (cycle === undefined) continue;

@@ -1,6 +1,7 @@
 /** Predicts what stops if any one machine is lost, for `ps` and `plan`. Pure. */
 import { isStopped } from "../deployment/replica-count.ts";
 import { deploymentName, type DeploymentSpec } from "../deployment/spec.ts";
+import { requiredServices } from "../deployment/start-order.ts";
 import { portsOf } from "../deployment/template.ts";
 import { isScheduledJob, workloadOf } from "../deployment/workload.ts";
 import type { DeploymentName } from "../ids.ts";
@@ -58,8 +59,13 @@ export function hasHosts({ programs }: DeploymentSpec): boolean {
 }
 
 /** Returns the services that the spec starts after, or must run beside. */
-export function dependenciesOf({ after = {}, place }: DeploymentSpec): readonly DeploymentName[] {
-  return [...Object.keys(after).filter((name) => after[name] !== "ended"), ...neighboursOf(place)];
+export function dependenciesOf(spec: DeploymentSpec): readonly DeploymentName[] {
+  return [...requiredServices(spec, spec.template.labels), ...neighboursOf(spec.place)];
+}
+
+/** Returns the services without which the deployment does not serve: those in `after`, and its verifiers. */
+export function servicesNeededBy(spec: DeploymentSpec): readonly DeploymentName[] {
+  return [...new Set([...requiredServices(spec, spec.template.labels), ...verifiersOf(spec)])];
 }
 
 function isActive({ spec, view }: Subject): boolean {

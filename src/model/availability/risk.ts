@@ -83,7 +83,7 @@ export interface MachineLoss {
   readonly spec: DeploymentSpec;
   /** `via` is the dependency that stops. The deployment itself then keeps running. */
   readonly risks: readonly (Risk & { readonly via?: DeploymentSpec })[];
-  /** The service has no ready replica even now. */
+  /** The service has no ready replica even now, or lacks a dependency. */
   readonly isDown?: true;
   /** Set if a failover waits for a lease. The edits end that wait; an exclusive service has none. */
   readonly lease?: { readonly waitMs: number; readonly edits: readonly Edit[] };

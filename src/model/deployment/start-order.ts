@@ -13,6 +13,18 @@ export type DependencyCondition = (typeof dependencyConditions)[number];
 /** The required condition of each deployment, sorted by name. */
 export type Dependencies = Readonly<Record<DeploymentName, DependencyCondition>>;
 
+/** Lists the deployments of the same namespace that only order the start, separated by commas. */
+export const optionalLabel = "muster.optional";
+
+/** Returns the deployments in `after` that must keep running: neither awaited tasks nor optional dependencies. */
+export function requiredServices(
+  { namespace, after = {} }: { readonly namespace: string; readonly after?: Dependencies },
+  labels: Readonly<Record<string, string>>,
+): readonly DeploymentName[] {
+  const optional = labels[optionalLabel]?.split(",").map((name) => `${namespace}/${name}`) ?? [];
+  return Object.keys(after).filter((name) => after[name] !== "ended" && !optional.includes(name));
+}
+
 /** Maximum number of dependencies per spec. */
 export const dependenciesMax = 64;
 

@@ -4,6 +4,7 @@
  */
 import { findCause } from "../causes/parse.ts";
 import { deploymentName } from "../deployment/spec.ts";
+import { requiredServices } from "../deployment/start-order.ts";
 import type { DeploymentName } from "../ids.ts";
 import { ingressProgram } from "../ingress/site.ts";
 import { namespaceOf } from "../ingress/owners.ts";
@@ -36,6 +37,8 @@ export interface Health {
   readonly cause?: RootCause;
   /** The dependency without which the deployment's ready replicas cannot serve. */
   readonly blockedBy?: DeploymentName;
+  /** Set if a user has to bring that dependency back. */
+  readonly blocker?: "missing" | "stopped";
 }
 
 export interface HealthInput {
@@ -82,13 +85,13 @@ export function needsAttention(severity: Severity): boolean {
 }
 
 /**
- * Rates each deployment. A dependency that is not among `inputs` is assumed to serve, except for a verifier in one of
- * the namespaces that `inputs` lists completely (`listed`).
+ * Rates each deployment. A dependency that is not among `inputs` is missing if `isListed` says that they would
+ * include it, and is otherwise assumed to serve. By default, they cover the namespaces that occur in them.
  */
 export function rateDeployments(
   inputs: readonly HealthInput[],
   nodes: Nodes,
-  listed: ReadonlySet<string> = new Set(inputs.map(({ name }) => namespaceOf(name))),
+  isListed?: (name: DeploymentName) => boolean,
 ): ReadonlyMap<DeploymentName, RatedDeployment> {
   const conditions = inputs.flatMap(({ view }) =>
     Object.entries({ ...view?.after, ...view?.awaits, ...view?.heldUpdate?.awaits }),
@@ -104,13 +107,15 @@ export function rateDeployments(
       return [one.name, { ...one, health: ownHealth(one, serving, { down, up }) }];
     }),
   );
+  const namespaces = new Set(inputs.map(({ name }) => namespaceOf(name)));
+  // A minority may not know all deployments.
+  const isComplete = nodes.filter(({ status }) => status === "dead").length < Math.max(up.size, 1);
+  const isMissing = (name: DeploymentName): boolean =>
+    isComplete && !own.has(name) && (isListed?.(name) ?? namespaces.has(namespaceOf(name)));
   return new Map(
     own
       .values()
-      .map((one) => [
-        one.name,
-        withFailingRequests(one, withMissingVerifier(one, own, listed) ?? withDependencies(one, own, down)),
-      ]),
+      .map((one) => [one.name, withFailingRequests(one, withDependencies(one, own, down, isMissing))]),
   );
 }
 
@@ -217,9 +222,9 @@ export function hasHosts({ view }: HealthInput): boolean {
 /** Returns the services in `after`, the shared replicated volumes, and the tasks that the start still awaits. */
 export function dependencyNames({ view }: HealthInput): readonly DeploymentName[] {
   if (view === undefined) return [];
-  const { after = {}, awaits = {}, namespace, outline } = view;
+  const { awaits = {}, namespace, outline } = view;
   return [
-    ...Object.keys(after).filter((name) => after[name] !== "ended"),
+    ...requiredServices(view, view.labels),
     ...Object.keys(awaits),
     ...(outline.heldVolumes ?? []).map((volume) => `${namespace}/${holderNameOf(volume)}`),
   ];
@@ -234,19 +239,14 @@ function neededVerifiers({ name, view, health }: RatedDeployment): readonly Depl
   return view && health.serving === "yes" ? verifiersOf(view).filter((one) => one !== name) : [];
 }
 
-/** Returns the health of a deployment whose verifier does not exist, or is not routed by the ingress. */
-function withMissingVerifier(
-  rated: RatedDeployment,
-  all: ReadonlyMap<DeploymentName, RatedDeployment>,
-  listed: ReadonlySet<string>,
-): Health | undefined {
-  const name = neededVerifiers(rated).find((one) => {
-    const found = all.get(one);
-    if (found === undefined) return listed.has(namespaceOf(one));
-    return found.view !== undefined && (found.view.status !== "active" || !hasHosts(found));
-  });
-  if (name === undefined) return undefined;
-  return { severity: "down", serving: "no", cause: { kind: "deployment", name }, blockedBy: name };
+/** Omits the dependencies that the first start still awaits, because an apply may be about to create them. */
+function startedAfter({ view }: HealthInput): readonly DeploymentName[] {
+  return view ? requiredServices(view, view.labels).filter((name) => view.awaits?.[name] === undefined) : [];
+}
+
+export function blockedHealth(name: DeploymentName, blocker?: Health["blocker"]): Health {
+  const cause = { kind: "deployment", name } as const;
+  return { severity: "down", serving: "no", cause, blockedBy: name, ...omitUndefined({ blocker }) };
 }
 
 /** `all` has the health that each deployment has without regard to its dependencies. */
@@ -254,13 +254,17 @@ function withDependencies(
   rated: RatedDeployment,
   all: ReadonlyMap<DeploymentName, RatedDeployment>,
   down: Nodes,
+  isMissing: (name: DeploymentName) => boolean,
 ): Health {
   const { name, view, health } = rated;
   const needed = new Set([rated]);
+  const required = [...neededVerifiers(rated)];
   // Iterating over a Set also visits the entries added during the loop.
   for (const one of needed)
-    if (one === rated || one.health.serving !== "idle")
+    if (one === rated || one.health.serving !== "idle") {
+      required.push(...startedAfter(one));
       for (const other of dependencyNames(one).flatMap((key) => all.get(key) ?? [])) needed.add(other);
+    }
   // Services reach each other without the ingress, so only a deployment's own hosts count.
   const ingress = hasHosts(rated) && health.serving === "yes" ? all.get(ingressProgram) : undefined;
   const verifiers = neededVerifiers(rated).flatMap((key) => all.get(key) ?? []);
@@ -272,14 +276,18 @@ function withDependencies(
     const { name: blockedBy, health: theirs } = other;
     const cause = theirs.cause ?? { kind: "deployment", name: blockedBy };
     const isAwaited = view?.awaitsInVain === true && view.awaits?.[blockedBy] !== undefined;
-    if (isStoppedService(other) || (isAwaited && theirs.serving === "idle" && theirs.cause !== undefined))
-      return { severity: "down", serving: "no", cause, blockedBy };
+    if (isStoppedService(other) && theirs.serving === "idle" && required.includes(blockedBy))
+      return blockedHealth(blockedBy, other.view?.status === "active" ? "stopped" : "missing");
+    const isUnrouted = verifiers.includes(other) && other.view !== undefined && !hasHosts(other);
+    const isInVain = isAwaited && theirs.serving === "idle" && theirs.cause !== undefined;
+    if (isStoppedService(other) || isUnrouted || isInVain) return { ...blockedHealth(blockedBy), cause };
     // Services also reach each other without published ports.
     const isReachable = other !== ingress && theirs.serving === "no" && hasWorkingReplica(other, down);
     return theirs.serving === "yes" || theirs.serving === "idle" || isReachable
       ? []
       : { ...theirs, blockedBy };
   });
+  effects.push(...required.filter(isMissing).map((one) => blockedHealth(one, "missing")));
   const worst = worstOf(effects.map(({ severity }) => severity));
   // The last dependency is the most distant one, and so the closest to the cause.
   const effect = effects.findLast(({ severity }) => severity === worst);
@@ -293,5 +301,5 @@ function withDependencies(
   const hasFailed = rated.problems.some(({ kind }) => kind === "failed" || kind === "run-failed");
   if (health.serving === "idle")
     return health.cause === undefined || hasFailed ? health : { ...health, ...cause };
-  return health.serving === "no" ? { ...health, ...cause, severity } : effect;
+  return health.serving === "no" && effect.blocker === undefined ? { ...health, ...cause, severity } : effect;
 }

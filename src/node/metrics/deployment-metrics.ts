@@ -18,6 +18,7 @@ import { activeCopies, availableCopies, criticalNodes } from "../../model/proble
 import { isHolder } from "../../model/storage/held-volumes.ts";
 import { shownName } from "../../format/volume-names.ts";
 import { causeKey, healthInputOf, rateDeployments } from "../../model/problems/health.ts";
+import { servicesNeededBy } from "../../model/availability/machine-loss.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 
 interface Cohort {
@@ -99,6 +100,19 @@ export function deploymentMetrics(
     },
     {
       type: "gauge",
+      name: "muster_deployment_dependency",
+      help: "1 for each deployment that a running service needs.",
+      samples: all
+        .filter(({ spec, running }) => running > 0 && workloadOf(spec).kind === "service")
+        .flatMap(({ spec }) =>
+          servicesNeededBy(spec).map((dependency) => ({
+            labels: { ...labelsOf(spec), dependency },
+            value: 1,
+          })),
+        ),
+    },
+    {
+      type: "gauge",
       name: "muster_deployment_reported_problem",
       help: "1 for each problem that the program of a deployment reports, by its id.",
       samples: all.flatMap((one) =>
@@ -121,7 +135,7 @@ function severityMetric(views: readonly DiagnosedDeployment[], fleet: FleetView)
       const rated = rateDeployments(
         [healthInputOf(view)],
         ids.flatMap((id) => fleet.member(id) ?? []),
-        new Set(),
+        () => false,
       );
       return [...rated.values()].map(({ health }) => {
         const more = omitUndefined({ application: view.spec.application, cause: causeKey(health.cause) });

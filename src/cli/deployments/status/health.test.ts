@@ -15,9 +15,11 @@ test("ps and inspect show a ready service as down while its database is stopped"
     await node.muster("apply -n shop -f - --wait", manifests);
     await node.muster("stop shop/db");
     const piped = await node.muster("ps -n shop");
-    expect(piped.out).toMatch(/^NAMESPACE +NAME +RUNNING.*\nshop +db .*\nshop +docs .*\nshop +web .* ok\n$/);
+    expect(piped.out).toMatch(
+      /^NAMESPACE +NAME +RUNNING.*\nshop +db .*\nshop +docs .* ok\nshop +web .* needs shop.db.*\n$/,
+    );
     expect(piped.errors).toStartWith(
-      "shop is down: db is not serving\ncause: shop/db is not serving\n  down: shop/web\n",
+      "shop is down: db is stopped\ncause: shop/db is stopped\n  down: shop/web\n",
     );
 
     const terminal = {
@@ -26,7 +28,9 @@ test("ps and inspect show a ready service as down while its database is stopped"
       onResize: () => () => {},
     };
     const { out } = await runAgainst(node.socketPath, ["ps", "-n", "shop"], "", { terminal });
-    expect(out).toMatch(/shop +web +DOWN .* needs shop\/db, which is not serving\nshop +wiki +docs +ok /);
+    expect(out).toMatch(
+      /shop +web +DOWN .* needs shop\/db, which is stopped: start it .*\nshop +wiki +docs +ok /,
+    );
 
     const health = { severity: "down", serving: "no", blockedBy: "shop/db" };
     expect(JSON.parse((await node.muster("ps -n shop --json")).out)).toMatchObject([
@@ -43,6 +47,55 @@ test("ps and inspect show a ready service as down while its database is stopped"
     });
   } finally {
     await node.close();
+  }
+});
+
+const project = `name: acme
+services:
+  api: { image: web, depends_on: { db: { condition: service_started }, cache: { required: false } } }
+  cache: { image: web }
+  db: { image: web }
+  web: { image: web, depends_on: [api] }`;
+
+test("the services of a Compose project are down after the deletion of a required dependency", async () => {
+  const node = await createMemoryNode();
+  try {
+    expect(await node.muster("apply -f - --wait", project)).toMatchObject({ code: 0 });
+    await node.muster("delete acme/cache --wait");
+    expect((await node.muster("ps -n acme")).out).toMatch(/^NAMESPACE.*\n(acme .* ok\n){3}$/);
+
+    await node.muster("delete acme/db --yes --wait");
+    const { out, errors } = await node.muster("ps -n acme");
+    expect(out).toMatch(
+      /^NAMESPACE.*\n(acme .* needs acme.db, which does not exist: apply it again.*\n){2}$/,
+    );
+    expect(errors).toStartWith("acme is down: db does not exist\n");
+    const health = { severity: "down", blockedBy: "acme/db", blocker: "missing" };
+    expect(JSON.parse((await node.muster("inspect acme/web --json")).out)).toMatchObject({ health });
+    const metric = (await node.agent.fleet.metrics()).find(
+      ({ name }) => name === "muster_deployment_dependency",
+    );
+    expect(metric?.samples.map(({ labels }) => Object.values(labels ?? {}).join(" ")).toSorted()).toEqual([
+      "acme api acme/db",
+      "acme web acme/api",
+    ]);
+  } finally {
+    await node.close();
+  }
+});
+
+test("a dependency in another namespace is missing only for a caller who may read that namespace", async () => {
+  const node = await createMemoryNode();
+  const viewer = userAt(node, { name: "reader", role: "viewer", namespaces: ["shop"] });
+  try {
+    await node.muster("apply -n data -f - --wait", "{name: db, image: web}");
+    await node.muster("apply -n shop -f - --wait", "{name: web, image: web, after: {data/db: ready}}");
+    expect((await viewer.muster("ps -n shop")).out).toEndWith(" ok\n");
+    await node.muster("delete data/db --yes --wait");
+    expect((await node.muster("ps -n shop")).out).toContain("needs data/db, which does not exist");
+    expect((await viewer.muster("ps -n shop")).out).toEndWith(" ok\n");
+  } finally {
+    await viewer.close().then(() => node.close());
   }
 });
 

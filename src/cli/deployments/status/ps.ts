@@ -84,12 +84,13 @@ export function registerPs(program: Program, context: CliContext): void {
         client,
         views.map(({ spec }) => spec),
       );
+      const rated = rateListed(views, related, diagnosisContext);
       const loss = await readMachineLoss(client, {
         listed: views,
         network: diagnosisContext.network,
         related,
+        rated,
       });
-      const rated = rateListed(views, related, diagnosisContext);
       const ratedOf = (view: DeploymentView): RatedDeployment =>
         defined(rated.get(deploymentName(view)), "a rating");
       const isTerminal = context.console.isOutputTerminal ?? context.console.terminal !== undefined;
@@ -219,7 +220,10 @@ function formatDeployments(rows: readonly Row[], loss: LossAnswer, isTerminal: b
       ...(hasPorts ? [ports[at] ?? ""] : []),
       ...(hasRestarts ? [`${restarts[at]}`] : []),
       // The status is the last column because it can be long.
-      statusCell(view, hasHealth ? formatBlocked(view.health) : undefined),
+      statusCell(
+        view,
+        hasHealth || view.health.blocker !== undefined ? formatBlocked(view.health) : undefined,
+      ),
     ]),
   );
 }
