@@ -318,7 +318,7 @@ test("the acceptance of a restore names the restored identities", async () => {
   }
 });
 
-test("a deployment that does not respond keeps its status, and a deleted one loses it", async () => {
+test("a deployment that does not respond keeps its status, and a deleted one only its last backup", async () => {
   const { state, roundAt } = controlled();
   await roundAt(12);
   state.listed = views.map((view) => ({ ...view, freshness: { ...view.freshness, source: "charter" } }));
@@ -326,7 +326,10 @@ test("a deployment that does not respond keeps its status, and a deleted one los
   expect(state.stored.data).toHaveLength(1);
   state.listed = [];
   await roundAt(14);
-  expect(state.stored.data).toEqual([]);
+  expect(state.stored).toMatchObject({ data: [], former: [{ of: db }] });
+  state.isRemoved = true;
+  await roundAt(15);
+  expect(state.stored.former).toEqual([]);
 });
 
 test("an identity is a fork once two live volumes have it, unlike a shared volume in two backups", () => {

@@ -23,6 +23,9 @@ type AcceptanceOf = (entry: DataBackupStatus) => Request | undefined;
 /** Half of the operations that a node runs for one namespace, so that a user's snapshot or restore can start too. */
 const snapshotsAtOnce = 4;
 
+/** The status must fit one value of a store. */
+const formerMax = 16;
+
 export interface ControllerPorts {
   readonly signal: AbortSignal;
   readonly lineage: string;
@@ -123,7 +126,10 @@ export class Controller {
     }
     this.coverage = coverage;
     this.#listed = listed;
-    await this.#save({ data: [...entries.values()], incomplete: this.#incomplete(listed) });
+    const former = [...(this.status.former ?? []), ...before.values()]
+      .filter(({ of, last }) => last !== undefined && !entries.has(formatData(of)))
+      .slice(-formerMax);
+    await this.#save({ data: [...entries.values()], former, incomplete: this.#incomplete(listed) });
     return coverage.data.filter(({ isReady }) => !isReady).map(({ of }) => formatData(of));
   }
 
@@ -145,6 +151,10 @@ export class Controller {
     if (typeof inventory === "string") return log(`cannot list the backups: ${inventory}`);
     if (inventory === undefined) return;
     const existing = new Set(inventory.map(({ of, id }) => `${formatData(of)}@${id}`));
+    const former = this.status.former?.filter(({ of, last }) =>
+      existing.has(`${formatData(of)}@${last?.id}`),
+    );
+    await this.#save({ former });
     for (const entry of this.status.data) {
       const name = formatData(entry.of);
       if (entry.last === undefined || existing.has(`${name}@${entry.last.id}`)) continue;

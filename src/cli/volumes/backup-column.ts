@@ -49,24 +49,33 @@ export async function withBackups<Row extends VolumeRow>(
   const warnings = [...missingBackupLines(ended, listed), ...reportedBackupLines(listed)];
   if (installed.length === 0) return { volumes: rows, warnings };
   const incomplete = namespaces.filter((_, at) => lists[at]?.every(isKnown) !== true);
-  const ofEnded = installed.filter(({ hasEnded }) => hasEnded);
   const volumes = rows.map((row) => {
     const data = dataOf(row, deployments);
-    const backup: BackupSummary =
-      data === undefined
-        ? backupOfLeftover(ofEnded, row)
-        : backupOfData(installed, { ...data, identity: row.identity }, Date.now());
+    const own = data && backupOfData(installed, { ...data, identity: row.identity }, Date.now());
+    const backup =
+      own === undefined || own.state === "none" ? backupOfLeftover(installed, row, deployments) : own;
     const isUnknown = backup.state === "none" && incomplete.includes(row.namespace);
     return { ...row, backup: isUnknown ? { state: "unknown" as const } : backup };
   });
   return { volumes, warnings };
 }
 
-/** The deletion of a whole namespace leaves volumes without a deployment, whose backups have ended too. */
+/** The backups of a volume end when its deployment is deleted or no longer selected, but the last one remains. */
 function backupOfLeftover(
-  ended: readonly InstalledBackup[],
+  installed: readonly InstalledBackup[],
   { namespace, name, volume }: VolumeRow,
+  deployments: readonly DeploymentView[],
 ): BackupSummary {
+  // The add-on notices a deletion only in its next round.
+  const isDeleted = !deployments.some((one) => one.namespace === namespace && one.name === name);
+  const ended = installed.map(({ addOn, status, hasEnded }): InstalledBackup => ({
+    addOn,
+    status: status && {
+      ...status,
+      data: [...(isDeleted || hasEnded ? status.data : []), ...(status.former ?? [])],
+    },
+    hasEnded: true,
+  }));
   const backup = backupOfData(ended, { namespace, volume, ...omitUndefined({ name }) }, Date.now());
   return backup.atMs === undefined ? { state: "none" } : backup;
 }

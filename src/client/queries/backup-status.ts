@@ -52,6 +52,8 @@ const statusSchema = v.object({
   /** A digest of the repository's address. The entries are reset when the address changes. */
   destination: v.optional(v.string()),
   data: v.array(dataStatusSchema),
+  /** The latest entries that have left `data`, for example by a deletion, and whose last backup still exists. */
+  former: v.optional(v.array(dataStatusSchema)),
   /** The deployments with files that no backup contains, and the shared volumes that they mount, as `volume:NAME`. */
   incomplete: v.optional(v.array(v.string())),
   /** The reason why old backups could not be removed. */
@@ -114,7 +116,7 @@ export function serializeBackupStatus(status: BackupStatus): string {
       ...entry,
       failure: failure && { ...failure, message: failure.message.slice(0, length).toWellFormed() },
     }));
-    text = JSON.stringify({ ...status, data });
+    text = JSON.stringify({ ...status, data, former: undefined });
   }
   return text;
 }

@@ -97,6 +97,20 @@ test("after delete --all, the backups are a problem everywhere until muster remo
   expect(await errorsOf("delete shop/backup --wait")).toContain(warning);
 });
 
+test("volume ls shows the last backup of a deleted deployment, also after the add-on's next round", async () => {
+  await protect("wiki");
+  await node.muster("delete wiki/db --yes --wait");
+  expect((await node.muster("volume ls -n wiki")).out).toContain("ended, last");
+  const self = { namespace: "wiki", name: "backup" };
+  const status = await readBackupStatus(client, self);
+  await client.stores.put(
+    self,
+    backupStatusKey,
+    JSON.stringify({ ...status, data: [], former: status?.data }),
+  );
+  expect((await node.muster("volume ls -n wiki")).out).toContain("ended, last");
+});
+
 async function metricsText(): Promise<string> {
   return (await fetch("http://muster/metrics", { unix: node.socketPath })).text();
 }
