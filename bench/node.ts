@@ -123,7 +123,7 @@ function program(mark: string): readonly string[] {
 /** Measures idle memory and CPU, without containers and with many. */
 async function measureIdleUsage(image: string): Promise<void> {
   const mark = nextMark();
-  await muster.cli("delete", "first", "--wait");
+  await muster.cli("delete", "first", "--yes", "--wait");
   await Bun.sleep(Number(values.settle) * 1_000);
   const empty = memoryUsageOf(muster.daemons());
   const emptyMachine = availableMiB();

@@ -199,7 +199,7 @@ async function measureFailover(writers: DatabaseWriters): Promise<void> {
     times.replicated.push(writers.longestPauseMs(lostMs));
     await lab.start(primary);
     await fleet.untilAllAlive();
-    await fleet.text("n1", "delete", name, "--wait");
+    await fleet.text("n1", "delete", name, "--yes", "--wait");
   }
   const allowedMs = 1.5 * median(times.stateless) + median(times.recovery);
   console.log(`milliseconds after the primary's power loss

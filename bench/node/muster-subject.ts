@@ -73,7 +73,7 @@ export class MusterSubject {
   }
 
   async removeOne(name: string): Promise<void> {
-    await this.cli("delete", name, "--wait");
+    await this.cli("delete", name, "--yes", "--wait");
   }
 
   async view(name: string): Promise<DeploymentView> {

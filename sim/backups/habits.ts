@@ -39,7 +39,7 @@ async function recreate(day: Day, removesVolumes: boolean): Promise<void> {
   const { shop } = day;
   const name = anyDeployment(day);
   const [earlier, volumes] = [lastBackupOf(day, name), shop.volumesOf(name)];
-  await shop.site.muster(`delete ${name} --wait`);
+  await shop.site.muster(`delete ${name} --yes --wait`);
   for (const { volume, node } of removesVolumes ? volumes : [])
     for (const text of [`volume:${volume}`, `${name}/${volume}`])
       await shop.site.muster(`volume rm ${text} --yes`, undefined, node);
@@ -149,7 +149,7 @@ export const habits: Readonly<Record<string, (day: Day) => Promise<unknown>>> = 
   async "rename the deployment"(day) {
     const { shop } = day;
     const [id] = shop.backupsOf(shop.app, true);
-    await shop.site.muster(`delete ${shop.app} --wait`);
+    await shop.site.muster(`delete ${shop.app} --yes --wait`);
     shop.app = shop.app === "app" ? "api" : "app";
     await shop.applyManifest(shop.app);
     if (id === undefined || (await shop.restore(`restore ${shop.app}`, shop.app, id))) return;
@@ -206,7 +206,7 @@ export const habits: Readonly<Record<string, (day: Day) => Promise<unknown>>> = 
     for (let count = 0; count < 3; count++) await shop.site.muster("volume backup side --force");
     await shop.site.muster(`scale ${shop.app} 1 --wait`);
     await night();
-    await shop.site.muster("delete side --wait");
+    await shop.site.muster("delete side --yes --wait");
   },
   async "delete the backups of old data"({ shop }) {
     const present = new Set(shop.site.mounted().map((one) => dataOf(contentOf(one.read()))));

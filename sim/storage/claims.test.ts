@@ -219,8 +219,8 @@ test("a replicated claim grows within the storage quota, and cannot shrink", asy
 
 const prune = "apply -f - --application shop --prune";
 test.each<[string, KubernetesObject, () => Promise<void>]>([
-  ["muster delete", user("db"), () => muster("delete db")],
-  ["muster delete of a StatefulSet", set(claim(), 1), () => muster("delete db")],
+  ["muster delete", user("db"), () => muster("delete db --yes")],
+  ["muster delete of a StatefulSet", set(claim(), 1), () => muster("delete db --yes")],
   ["muster delete --all", user("db"), () => muster("delete --all --yes")],
   ["muster delete -f", user("db"), () => muster("delete -f -", user("db"))],
   ["pruning", user("db"), () => muster(prune, claim())],
@@ -320,7 +320,7 @@ describe("data stays", () => {
     const native = { ...spec, name: "native", template: withoutDocument(spec.template) };
     await client.declare(native, { createOnly: true });
     await send("Deployment/db", `${pvc}/data`);
-    await muster("delete native --wait");
+    await muster("delete native --yes --wait");
     await send(object("ConfigMap", "other", ""));
     await client.declare(native, { createOnly: true });
     expect([await claimNames(), await files("native")]).toEqual([[], ["rows"]]);
@@ -335,7 +335,7 @@ describe("data stays", () => {
       if (way !== "never used") {
         const { node } = await pod("db");
         if (way === "the API") await client.delete({ namespace, name: "db" });
-        else await (way === "pruning" ? muster(apply, claim()) : muster("delete db --wait"));
+        else await (way === "pruning" ? muster(apply, claim()) : muster("delete db --yes --wait"));
         await waitFor("the removal", () =>
           client.removeVolume({ namespace }, "data", { node: node.id }).then(
             () => true,
@@ -346,7 +346,7 @@ describe("data stays", () => {
       const native = specOf(user("native"), claim());
       await client.declare(native, { createOnly: true });
       await write("native");
-      await muster("delete native --wait");
+      await muster("delete native --yes --wait");
       await send(object("ConfigMap", "other", ""), `${pvc}/data`);
       await client.declare(native, { createOnly: true });
       expect([await claimNames(), await files("native")]).toEqual([[], ["rows"]]);
@@ -368,7 +368,7 @@ describe("data stays", () => {
     const native = { ...spec, template: withoutDocument(spec.template) };
     await client.declare(native, { createOnly: true });
     await write("db");
-    await muster("delete db --wait");
+    await muster("delete db --yes --wait");
     await send(`${pvc}/data-db-0`);
     await client.declare(native, { createOnly: true });
     expect([await claimNames(), await files("db")]).toEqual([[], ["rows"]]);
@@ -399,7 +399,7 @@ describe("data stays", () => {
     const [{ node }, { spec }] = [await pod("db"), await client.inspect(db)];
     await (time === "before"
       ? send("Deployment/db")
-      : send(`${pvc}/data`).then(() => muster("delete db --wait")));
+      : send(`${pvc}/data`).then(() => muster("delete db --yes --wait")));
     await waitFor("the removal", () =>
       client.removeVolume({ namespace }, "data", { node: node.id }).then(
         () => true,
@@ -409,7 +409,7 @@ describe("data stays", () => {
     const native = { ...spec, name: "native", template: withoutDocument(spec.template) };
     await client.declare(native, { createOnly: true });
     await write("native");
-    await muster("delete native --wait");
+    await muster("delete native --yes --wait");
     await send(time === "before" ? `${pvc}/data` : object("ConfigMap", "other", ""));
     expect(await claimNames()).toEqual([]);
     await send(claim(), user("db"));

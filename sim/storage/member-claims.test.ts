@@ -148,7 +148,7 @@ test("an editor restores before and after the first start, but needs a Job that 
   const editor = client.asEditorOf(namespace);
   await sendAs(editor, first, filler());
   await finish();
-  await muster("delete fill --wait");
+  await muster("delete fill --yes --wait");
   await sendAs(editor, set(1));
   expect(await missing()).toContain("run a Job that does, and keep that Job");
   await sendAs(editor, filler());
@@ -175,7 +175,7 @@ test("a StatefulSet waits while the machine with the data is down", async () => 
   await using _ = await startFleet();
   await send(first, filler());
   const node = await finish();
-  await muster("delete fill --wait");
+  await muster("delete fill --yes --wait");
   world.powerOff(node);
   const untilMs = world.clock.now() + 30_000;
   await waitFor("the elections", () => world.clock.now() > untilMs);

@@ -101,7 +101,7 @@ beforeAll(async () => {
     "the second copies",
     async () => (await run("volume ls")).split("secondary: current").length === 3,
   );
-  await run("delete left-over/db --wait");
+  await run("delete left-over/db --yes --wait");
   for (const namespace of Object.keys(kinds)) await run(`add backup -n ${namespace}`);
 });
 
@@ -180,7 +180,7 @@ describe("volume rm", () => {
   async function leftOver(mount = ""): Promise<string> {
     const namespace = `rm${++count}`;
     await apply(namespace, db(mount));
-    await run(`delete ${namespace}/db --wait`);
+    await run(`delete ${namespace}/db --yes --wait`);
     return namespace;
   }
 
@@ -224,7 +224,7 @@ describe("volume rm", () => {
         async *input() {
           await run(`volume rm ${namespace}/db/data`, "n2");
           await apply(namespace, db(""));
-          await run(`delete ${namespace}/db --wait`);
+          await run(`delete ${namespace}/db --yes --wait`);
           yield Buffer.from("y\n");
         },
         interrupted: new AbortController().signal,
@@ -245,7 +245,7 @@ describe("volume rm", () => {
 
   test("--node does not let a deployment's name remove several volumes without a confirmation", async () => {
     await apply("two", "{name: db, image: web, mounts: [data:/data, logs:/logs], place: {on: [node=n2]}}");
-    await run("delete two/db --wait");
+    await run("delete two/db --yes --wait");
     expect(await run("volume rm two/db --node n2 --yes")).toContain(
       "run muster volume rm two/db/data,logs --node n2",
     );
@@ -275,7 +275,7 @@ test("volume forget abandons no more than the name says, and prefers a deleted d
     `{name: mail, ${onN3}, mounts: [spool:/spool]}`,
     `{name: reader, ${onN3}, mounts: [${shared("mail")}]}`,
   );
-  await run("delete lost/mail --wait");
+  await run("delete lost/mail --yes --wait");
   node.world.powerOff(node.world.node(3));
   await waitFor("n3 is dead", async () => /n3 .*dead/.test(await run("nodes")));
   const forget = (name: string): Promise<string> => run(`volume forget ${name} n3 -n lost`);

@@ -105,7 +105,7 @@ const operations: Record<string, (home: SimulatedNode, deploy: Deploy) => Promis
     const place = `{priority: high, on: [node=${home.name}]}`;
     await muster("apply -f -", `{name: urgent, image: web, resources: {cpu: 3}, place: ${place}}`);
     await world.run(40_000);
-    await muster("delete urgent");
+    await muster("delete urgent --yes");
   },
   rebalancing: async (home) => {
     await must("apply -f -", `{name: many, image: web, replicas: 8, place: {on: [node=${home.name}]}}`);
@@ -119,7 +119,7 @@ const operations: Record<string, (home: SimulatedNode, deploy: Deploy) => Promis
     world.net.healAll();
   },
   "a deletion and a new apply while the machine is off": async (home, deploy) => {
-    await must("delete db --wait");
+    await must("delete db --yes --wait");
     await away(home, async () => {
       world.powerOff(home);
       await world.run(20_000);
@@ -259,7 +259,7 @@ test("a user can abandon a host folder on a running machine once the service is 
   expect((await running()).node).not.toBe(node);
 });
 
-test.each(["stop", "delete"])(
+test.each(["stop", "delete --yes"])(
   "a replica that got its volume in a higher slot finds it after %s",
   async (verb) => {
     const stateless = manifest("image: web");

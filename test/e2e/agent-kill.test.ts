@@ -27,7 +27,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
     fleet = await Fleet.up("kill", 1);
     // State that the first deployment creates permanently, such as rules and the image, is not a leftover.
     await fleet.text(machine, "run", fleet.image, "--name", "first", "-p", "18080:80", "--wait");
-    await fleet.text(machine, "delete", "first", "--wait");
+    await fleet.text(machine, "delete", "first", "--yes", "--wait");
     await untilNothingPromised();
     before = await waitFor("nothing of the first deployment remains", async () => {
       const state = await stateOf(fleet, machine);
@@ -71,7 +71,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
       for (let turn = 0; !this.#over.signal.aborted; turn++) {
         const port = `${18_100 + (turn % 50)}:80`;
         await fleet.on(machine, "run", fleet.image, "--name", "foam", "-p", port);
-        await fleet.on(machine, "delete", "foam");
+        await fleet.on(machine, "delete", "foam", "--yes");
       }
     }
   }
@@ -100,7 +100,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
   async function untilAsBefore(): Promise<void> {
     for (const { name } of await fleet.json<readonly { readonly name: string }[]>(machine, "ps"))
       await waitFor(`${name} is deleted`, async () => {
-        const said = await fleet.on(machine, "delete", name, "--wait");
+        const said = await fleet.on(machine, "delete", name, "--yes", "--wait");
         return said.code === 0 || /no deployment/.test(said.errors) || notYet(said.errors);
       });
     await untilNothingPromised();

@@ -109,10 +109,10 @@ describe.skipIf(missing.length > 0)("a lab of three with a CSI driver", () => {
     expect((await fleet.on("n1", "volume", "rm", "db/data@disks")).errors).toContain(
       "cannot remove volume data",
     );
-    await fleet.text("n1", "delete", "db", "--wait");
+    await fleet.text("n1", "delete", "db", "--yes", "--wait");
     await applyDb();
     expect(await inDb("cat /data/row")).toBe("kept\n");
-    await fleet.text("n1", "delete", "db", "--wait");
+    await fleet.text("n1", "delete", "db", "--yes", "--wait");
     await waitFor("the volume is listed as detached", async () => {
       const table = await fleet.text("n2", "volume", "ls");
       return /db +data .* CSI driver disks: detached/.test(table) || notYet(table);

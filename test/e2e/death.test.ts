@@ -242,7 +242,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
       await fleet.lab("kill", victim);
       await fleet.untilDead(witness, victim);
       await waitFor("the deployment is deleted", async () => {
-        const said = await fleet.on(witness, "delete", "gone");
+        const said = await fleet.on(witness, "delete", "gone", "--yes");
         // An earlier attempt that timed out may have taken effect.
         return said.code === 0 || /there is no deployment/.test(said.errors) || notYet(said.errors);
       });

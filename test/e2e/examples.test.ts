@@ -68,7 +68,7 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
     );
     process.kill(first, "SIGTERM");
     await waitFor("the site exits on its stop signal", () => !isAlive(first));
-    await fleet.text("n2", "delete", "site", "--wait");
+    await fleet.text("n2", "delete", "site", "--yes", "--wait");
   },
   "wiki.yaml": async () => {
     await untilPage("n3", "3000/", (text) => text === "the database wiki\n");

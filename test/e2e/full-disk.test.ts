@@ -89,7 +89,7 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
     expect(await fleet.text(machine, "scale", "rock", "3")).toContain("rock");
     expect(fleet.containers("rock")).toEqual(rocks);
 
-    expect(await fleet.text(machine, "delete", "hog", "--wait")).toContain("gone");
+    expect(await fleet.text(machine, "delete", "hog", "--yes", "--wait")).toContain("gone");
     await fleet.untilExactly(machine, "rock", 3);
     expect(fleet.containers("rock")).toEqual(expect.arrayContaining([...rocks]));
     // Output that could not be written is lost, but the program kept running.

@@ -96,7 +96,7 @@ describe.skipIf(missing.length > 0)("image load", () => {
     });
 
     test("image rm deletes all builds from all running machines", async () => {
-      for (const name of ["app", "job"]) await fleet.text("n2", "delete", name, "--wait");
+      for (const name of ["app", "job"]) await fleet.text("n2", "delete", name, "--yes", "--wait");
       await fleet.text("n3", "image", "rm", image);
       for (const machine of ["n2", "n3", "n4"]) expect(await fleet.client(machine).images()).toEqual([]);
     });

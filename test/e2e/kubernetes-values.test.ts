@@ -65,7 +65,7 @@ describe.skipIf(!isLong || !canRun("values in pods", needs))("values in pods", (
       await until(name, state, "A B fixed key pod / two one one / one");
       await fleet.on("n1", "exec", name, "--", "sh", "-c", "echo >/v/pod/state/exit");
       await until(name, state, "A B fixed key pod / two two two new / one two");
-      await fleet.text("n1", "delete", name);
+      await fleet.text("n1", "delete", name, "--yes");
     },
   );
 

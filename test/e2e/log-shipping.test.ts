@@ -105,7 +105,7 @@ describe.skipIf(!isLong || !canRun(subject, ["buildah", "mmdebstrap", "runc", "b
   });
 
   test("the collector closes the file of a removed container", async () => {
-    await fleet.text("n1", "delete", "n2", "--wait");
+    await fleet.text("n1", "delete", "n2", "--yes", "--wait");
     const openOldLogs = (replica: string) =>
       fleet.text(
         "n1",

@@ -167,7 +167,7 @@ describe.skipIf(!canRun("machines on demand", [...containerPrograms, `${cloudIni
       await waitFor("web responds", async () => (await request()).code === 0);
       const keys = join(fleet.dataDirectory("n2"), "identity");
       expect(existsSync(keys)).toBe(true);
-      await muster("delete filler");
+      await muster("delete filler --yes");
       await waitFor("the machine is deleted", async () => {
         for (let count = 0; count < 5; count++) expect(await request()).toMatchObject({ code: 0 });
         return servers().length === 0;

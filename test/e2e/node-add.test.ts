@@ -223,7 +223,7 @@ describe.skipIf(isSkipped)("node add", () => {
         ...fetchPage,
       );
       expect(await laptop.text("logs", "fetch")).toContain("hello");
-      for (const name of ["fetch", "web"]) await laptop.text("delete", name, "--wait");
+      for (const name of ["fetch", "web"]) await laptop.text("delete", name, "--yes", "--wait");
     },
   );
 

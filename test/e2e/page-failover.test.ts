@@ -57,7 +57,7 @@ describe.skipIf(missing.length > 0)("the page on a laptop", () => {
     await untilText(`line-${before + 10}-`);
     const after = await numbers();
     expect(after).toEqual(after.map((_, index) => index + (after[0] ?? 0)));
-    await fleet.text("n3", "delete", "count");
+    await fleet.text("n3", "delete", "count", "--yes");
     await page.keyboard.press("Escape");
     await untilText("muster --context lab run nginx");
     expect(browser.faults).toEqual([]);

@@ -98,7 +98,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     await shop("volume", "export", "db", back);
     expect([readFileSync(join(back, "rows")).equals(bytes), statSync(back).uid]).toEqual([true, 999]);
     expect(await shop("volume", "ls", "--snapshots")).not.toContain("@");
-    await shop("delete", "db", "--wait");
+    await shop("delete", "db", "--yes", "--wait");
   });
 
   test.if(isLong)(
@@ -147,7 +147,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     await laptop.text("context", "add", "other", "ssh://root@n2", "ssh://root@n3");
     mkdirSync(join(laptop.home, ".local/state/muster/fleets"), { recursive: true });
     writeFileSync(join(laptop.home, ".local/state/muster/fleets/other"), "fd000000\n");
-    const { code, errors } = await laptop.run("--context", "other", "delete", "count");
+    const { code, errors } = await laptop.run("--context", "other", "delete", "count", "--yes");
     expect([code, errors]).toEqual([3, expect.stringContaining("ssh://root@n3 belongs to the fleet")]);
     expect(leftBehind()).toEqual([]);
   });

@@ -90,7 +90,7 @@ describe.skipIf(!isPossible)("in a fleet of three", () => {
       const { out, errors } = await fleet.on("n1", "logs", "backup");
       return out.includes("guest") || notYet(out + errors);
     });
-    await fleet.text("n1", "delete", "backup", "--wait");
+    await fleet.text("n1", "delete", "backup", "--yes", "--wait");
   });
 
   test("verify names a damaged file under writes, and --keep replaces that copy", async () => {
@@ -150,7 +150,7 @@ describe.skipIf(!isPossible)("in a fleet of three", () => {
       return out.includes("| stopped") || notYet(out + errors);
     });
     await labOf(fleet).startAgent(primary);
-    await fleet.text(secondary, "delete", "notes", "--wait");
+    await fleet.text(secondary, "delete", "notes", "--yes", "--wait");
   });
 
   test.if(isLong)("a move to the third machine makes that machine the primary", async () => {
@@ -197,7 +197,7 @@ describe.skipIf(!isPossible)("in a fleet of three", () => {
     });
 
   test.if(isLong)("a deployment that is deleted and created again finds its data", async () => {
-    await fleet.text("n1", "delete", "db", "--wait");
+    await fleet.text("n1", "delete", "db", "--yes", "--wait");
     await writers.apply("n1", { ...replicated, storage: "192Mi" });
     await untilCurrent(fleet);
   });

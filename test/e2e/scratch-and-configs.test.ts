@@ -44,7 +44,7 @@ describe.skipIf(missing.length > 0)("scratch mounts, own configs and expand", ()
     });
 
   async function remove(name: string): Promise<void> {
-    await fleet.text("n1", "delete", name);
+    await fleet.text("n1", "delete", name, "--yes");
     const root = join(fleet.dataDirectory("n2"), "scratch");
     await waitFor(
       "the scratch directories are removed",

@@ -112,7 +112,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
         "until wget -qO /dev/null http://127.0.0.1:8099/busybox; do sleep 0.1; done",
       );
     }
-    await fleet.text(machine, "delete", "late", "--wait");
+    await fleet.text(machine, "delete", "late", "--yes", "--wait");
   });
 
   test("its containers share network, hostname and IPC, and have separate filesystems", async () => {
@@ -172,7 +172,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
 
   test("stops in reverse order, runs the hook first, and leaves nothing behind", async () => {
     const before = loggedLines().length;
-    await fleet.text(machine, "delete", name, "--wait");
+    await fleet.text(machine, "delete", name, "--yes", "--wait");
     await untilLogged(before, ["helper ends", "hook", "app ends"]);
     await waitFor("nothing runs", async () => fleet.containers(name).length === 0);
     await waitFor("its containers are gone", async () => {

@@ -126,7 +126,7 @@ describe.skipIf(missing.length > 0)("a spec", () => {
     expect(ends).toBe("before that\ntold to stop\n");
     const after = await fleet.inspect("n1", "all");
     expect(after.templateHash).not.toBe(before.templateHash);
-    await fleet.text("n1", "delete", "all", "--wait");
+    await fleet.text("n1", "delete", "all", "--yes", "--wait");
   });
 
   test("built from flags equals the equivalent manifest", async () => {
@@ -154,7 +154,7 @@ describe.skipIf(missing.length > 0)("a spec", () => {
       const lines = await fleet.text("n1", "logs", "flags/0");
       return lines === "/t\nfrom a file\nh\n" || notYet(lines);
     });
-    await fleet.text("n1", "delete", "flags", "--wait");
+    await fleet.text("n1", "delete", "flags", "--yes", "--wait");
   });
 
   test("with an error in one file of a directory is reported with its position, and nothing is applied", async () => {

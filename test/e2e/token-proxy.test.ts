@@ -88,7 +88,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     expect(await previews("apply -n pr-1 -f -")).toMatchObject({ code: 0 });
     expect((await previews("apply -n pr-2 -f -")).errors).toContain("1 in use (pr-1/app 1)");
     expect((await previews("apply -n shop -f -")).errors).toContain("no access to the namespace shop");
-    for (const words of ["delete pr-1/app", "apply -n pr-2 -f -", "delete pr-2/app"])
+    for (const words of ["delete pr-1/app --yes", "apply -n pr-2 -f -", "delete pr-2/app --yes"])
       expect(await previews(words)).toMatchObject({ code: 0 });
   });
 
@@ -158,7 +158,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     expect(Buffer.compare(await Bun.file(join(back, "rows")).bytes(), bytes)).toBe(0);
     const refused = await run(command(["volume", "export", "shop/db", "-"]), envOf(tokens.wall));
     expect(refused).toMatchObject({ code: 1, out: "", errors: expect.stringContaining("viewer role") });
-    expect(await ci("delete shop/db --wait")).toMatchObject({ code: 0 });
+    expect(await ci("delete shop/db --yes --wait")).toMatchObject({ code: 0 });
   });
 
   test.skipIf(!isLong)("a session and a log stream survive two idle minutes", async () => {

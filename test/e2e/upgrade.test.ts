@@ -424,7 +424,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         const closed = await apply(binaryPath, machine, "opened", { ports: ["private:6001:1", "6002:2"] });
         expect(closed.errors).toContain(`has a private port, and ${last} runs an earlier release`);
       }
-      await fleet.text(second, "delete", "opened", "--wait");
+      await fleet.text(second, "delete", "opened", "--yes", "--wait");
     });
 
     test("restarts nothing when either version applies an unchanged Compose file", async () => {
@@ -573,7 +573,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
             ),
           );
         expect(new Set(fleet.containers(machine).map((one) => one.machine)).size).toBe(2);
-        await by(program, fleet, machine, "delete", machine, "--wait");
+        await by(program, fleet, machine, "delete", machine, "--yes", "--wait");
       }
     } finally {
       await fleet.down();

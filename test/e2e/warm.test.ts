@@ -63,7 +63,7 @@ describe.skipIf(!isLong || !canRun("warm VMs", vmPrograms))("warm and sleeping V
     const distinct = outputs[0]?.map((_, line) => new Set(outputs.map((lines) => lines[line])).size);
     expect(distinct).toEqual([1, count, count, count, count, 1]);
     expect(await fleet.text("n1", "ps")).toMatch(/ (kvm|emulated), snapshot /);
-    await fleet.text("n1", "delete", "web", "--wait");
+    await fleet.text("n1", "delete", "web", "--yes", "--wait");
     expect(snapshots()).toEqual([]);
   });
 

@@ -185,7 +185,7 @@ test.skipIf(!hasHaproxy)(
         "the problem and the gauge",
         () => problems.includes("certificate:old.test") && expiries[0] === 5,
       );
-      expect((await node.muster("delete web -n zoo")).code).toBe(0);
+      expect((await node.muster("delete web --yes -n zoo")).code).toBe(0);
       await waitFor(
         "both are gone",
         () => !problems.includes("certificate:old.test") && expiries.length === 0,

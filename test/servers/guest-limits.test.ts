@@ -43,7 +43,7 @@ describe.skipIf(!canRunGuest())("limits with cgroup v2", () => {
       await guest.until(`muster ps | grep '${name} .*killed: out of memory'`);
       await untilMetric("restarts_total", name, "[1-9][0-9]*");
       expect(await guest.text(`muster events ${name}`)).toContain("killed: out of memory");
-      await guest.text(`muster delete ${name} --wait`);
+      await guest.text(`muster delete ${name} --yes --wait`);
     });
 
   test("an OOM kill of a child and a refused fork are reported, and the main process survives", async () => {

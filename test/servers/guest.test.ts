@@ -55,7 +55,7 @@ describe.skipIf(!canRunGuest())("on Debian 13's kernel", () => {
     expect((await guest.run(`muster exec limited -- sh -c '${greedy}'`)).errors).toContain("can't fork");
     expect(await cgroupFile("limited", "memory.events")).toMatch(/^oom_kill 1$/m);
     expect(await cgroupFile("limited", "cpu.stat")).toMatch(/^nr_throttled [1-9]/m);
-    await guest.text("muster delete limited --wait");
+    await guest.text("muster delete limited --yes --wait");
     expect(await guest.run(`ls -d ${cgroupOf("limited")}`)).toMatchObject({ out: "" });
   });
 
@@ -105,7 +105,7 @@ describe.skipIf(!canRunGuest())("on Debian 13's kernel", () => {
 
   test("exec runs confined after the AppArmor profile was unloaded", async () => {
     // A new container of the sleeping replica would load the profile too.
-    await guest.text("muster delete stopped --wait");
+    await guest.text("muster delete stopped --yes --wait");
     await guest.text(unloadProfile);
     expect(await guest.text("muster exec web -- cat /proc/self/attr/current")).toBe(confined);
   });
@@ -116,7 +116,7 @@ describe.skipIf(!canRunGuest())("on Debian 13's kernel", () => {
     const result = `/proc/${await guest.text(`head -n 1 ${cgroupOf("probed")}/cgroup.procs`)}/root/profile`;
     await guest.text(`${unloadProfile}; rm ${result}`);
     await guest.until(`grep -F '${confined}' ${result}`);
-    await guest.text("muster delete probed --wait");
+    await guest.text("muster delete probed --yes --wait");
   });
 
   test("two agents encrypt replica traffic with the kernel's WireGuard by default", async () => {

@@ -124,7 +124,7 @@ describe.skipIf(!canRun("Muster's systemd units", rigPrograms))("Muster's system
     await holder.powerOn();
     await untilAllAlive(rig);
     expect(await holder.until("muster exec notes -- cat /notes/file")).toBe("kept\n");
-    await holder.ssh("muster delete notes");
+    await holder.ssh("muster delete notes --yes");
   });
 
   test("a reboot keeps that order if the agent receives SIGTERM during the handover", () =>

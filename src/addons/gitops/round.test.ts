@@ -70,7 +70,7 @@ test("a commit is applied once, drift is reverted, and only managed deployments 
   expect([declare.mock.calls, put.mock.calls]).toEqual([[], []]);
 
   await byHand("scale web 3");
-  await byHand("delete db --wait");
+  await byHand("delete db --yes --wait");
   expect((await look()).putBack.map(({ what }) => what)).toEqual([
     "db, which was deleted",
     "web, changed in replicas",
@@ -600,7 +600,7 @@ test("a Traefik router without a port does not cause the commit to be rejected",
     notes: expect.arrayContaining([expect.stringContaining("a.test is not routed")]),
   };
   expect(await look()).toMatchObject(expected);
-  await byHand("delete web --wait");
+  await byHand("delete web --yes --wait");
   expect(await look()).toMatchObject(expected);
   expect(await names()).toEqual(["web"]);
 });

@@ -73,7 +73,7 @@ test("a removed volume stays until its last user is gone", async () => {
   const rest = "{name: web, image: web}";
   await converge(rest, [true]);
   expect((await sync(rest)).notes).toEqual([expect.stringContaining("still mounted by manual")]);
-  await editor.muster("delete manual -n shop --wait");
+  await editor.muster("delete manual --yes -n shop --wait");
   await converge(rest, []);
   expect(output).toContain("volume uploads: unmounted");
 });
@@ -100,7 +100,7 @@ test("a commit that renames a project folder is refused until its service is del
     ],
   });
   expect(mountedAt(node, "/data")[0]?.read("photo")).toBe("cat");
-  await editor.muster("delete shop/web --wait");
+  await editor.muster("delete shop/web --yes --wait");
   await converge(file("./photos"), [false]);
   expect(mountedAt(node, "/data")[0]?.read("photo")).toBeUndefined();
 });

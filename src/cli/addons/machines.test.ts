@@ -101,7 +101,7 @@ test("a new deployment that fits no node waits only while the add-on is installe
   await node.muster("namespace quota default --replicas 5");
   expect((await node.muster("scale big 9")).errors).toContain("quota");
   await node.muster("namespace quota default --replicas 50");
-  await node.muster("delete muster/machines --wait");
+  await node.muster("delete muster/machines --yes --wait");
   expect((await apply("late")).errors).toContain("no node can run");
 });
 
@@ -157,7 +157,7 @@ test("the volume of a deleted deployment counts as data, and a cache does not", 
   expect(await ports().mayHaveData(id)).toBe(false);
   expect(await ports().mayHaveData("f".repeat(id.length))).toBe(true);
   await node.muster("run --name db -v data:/data --wait web");
-  expect(await node.muster("delete db --wait")).toMatchObject({ code: 0 });
+  expect(await node.muster("delete db --yes --wait")).toMatchObject({ code: 0 });
   expect(await ports().mayHaveData(id)).toBe(true);
 });
 

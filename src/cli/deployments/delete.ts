@@ -11,6 +11,7 @@ import { deploymentTarget } from "../terminal/target.ts";
 import { waitUntilGone } from "../../client/waiting/wait.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-flag.ts";
 import { keptServiceNotes } from "./compose-notes.ts";
+import { confirmDeletion } from "./confirm-deletion.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
 import { conflictNotesOf, deletionLine, showWrites, waitTimeoutMsDefault } from "./writes.ts";
@@ -44,7 +45,7 @@ export function registerDelete(program: Program, context: CliContext): void {
     .option(...envFileOption)
     .option(...profileOption)
     .option(...asBuiltOption)
-    .option("--yes", "confirm --all; without this flag, --all only lists what it would delete")
+    .option("--yes", "confirm --all, or the deletion of a deployment that has data or that others need")
     .option("--wait", "wait until the deployment is completely removed")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (nameArgument, options, command) => {
@@ -61,6 +62,8 @@ export function registerDelete(program: Program, context: CliContext): void {
           );
         const declared = await readFiles(flags, explicitNamespace(command, flags, context), context);
         const client = connect(flags, context);
+        if (flags.yes !== true)
+          await confirmDeletion(context.console, client, declaredKeys(declared), "files");
         const noteGitops = await prepareGitopsNotes(context, flags, client, declaredKeys(declared));
         await printNotes(context, flags, await keptServiceNotes(client, declared));
         const output = messageOutput(context, flags);
@@ -110,6 +113,7 @@ export function registerDelete(program: Program, context: CliContext): void {
         return;
       }
       const key = deploymentTarget(name, flags.namespace);
+      if (flags.yes !== true) await confirmDeletion(context.console, client, [key], "name");
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
       const recordClaims = await prepareClaimRecords(client, [key.namespace]);
       const response = await client.delete(key);

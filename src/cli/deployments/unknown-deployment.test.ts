@@ -151,7 +151,7 @@ test("a drain does not report success while an unknown deployment runs on the ma
 
 test("a deleted deployment is not reported as gone while its leader is unresponsive", async () => {
   await start({ name: "slow", image: "deaf", stopTimeout: "1h", mounts: [own] });
-  expect((await node.muster("delete slow")).code).toBe(0);
+  expect((await node.muster("delete slow --yes")).code).toBe(0);
   isSilent = true;
   expect(await viewOf("slow")).toMatchObject({ status: "deleting", freshness: { source: "charter" } });
   const { code, errors } = await node.muster("delete slow --wait --timeout 1ms");

@@ -490,7 +490,7 @@ test("an editor can restart and scale a verifier, but cannot change, enter or de
   const refusal = "shop/sso authenticates the visitors";
   expect((await apply(editor, inShop("sso", { env: { V: "2" } }))).errors).toContain(refusal);
   for (const command of [
-    "delete sso",
+    "delete sso --yes",
     "rollout undo sso",
     "exec sso -- true",
     "run --from sso -- true",
@@ -515,7 +515,7 @@ describe("an operator who comes second", () => {
 
   // The grant of blog would be refused for the verifier blog/gate.
   beforeAll(async () => {
-    await root.muster("delete shop/admin --wait");
+    await root.muster("delete shop/admin --yes --wait");
     expect(await root.muster("access add ann --role editor -n blog")).toMatchObject({ code: 0 });
   });
   const refusal = async (manifest: object): Promise<string> => {
@@ -600,7 +600,7 @@ describe("an operator who comes second", () => {
       code: 1,
       errors: expect.stringContaining("the name kubernetes.default.svc leads to blog/pod-api, but blog/old"),
     });
-    await root.muster("delete blog/old --wait");
+    await root.muster("delete blog/old --yes --wait");
   });
 
   test("is refused by run, and cannot add a backup whose repository an editor's alias hides", async () => {

@@ -83,7 +83,7 @@ describe("a new port", () => {
     } as const;
     expect(await clientsOf("forms")).toEqual(clients);
     expect(await apply(await succeeds("inspect forms --manifest"))).toContain("unchanged");
-    await succeeds("delete forms --wait");
+    await succeeds("delete forms --yes --wait");
   });
 
   test.each([

@@ -138,7 +138,7 @@ describe("a new deployment", () => {
     expect((await editor.muster(`run --name open ${flag} web`)).errors).toContain(reason);
     await apply(text);
     expect((await editor.muster("exec open exit 0")).errors).toContain(reason);
-    await succeeds("delete open --wait");
+    await succeeds("delete open --yes --wait");
   });
 });
 

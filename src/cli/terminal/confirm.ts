@@ -2,6 +2,7 @@
 import { untilInterrupted } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { Console } from "./console.ts";
+import { usageFailure } from "./failure.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { withVolumeNames } from "../../format/volume-names.ts";
 
@@ -25,6 +26,12 @@ export async function confirm(console: Console, warning: string, skipFlag = "--y
     message: "not confirmed; nothing was changed",
     next: `answer y, or add ${skipFlag} to skip the prompt`,
   });
+}
+
+/** Like `confirm`, but rejects without a terminal. */
+export async function requireConfirmation(console: Console, warning: string): Promise<void> {
+  if (console.terminal === undefined) throw usageFailure(warning, "add --yes to confirm");
+  await confirm(console, warning);
 }
 
 /**

@@ -203,7 +203,7 @@ export const otherOptions: ReadonlyMap<string, string> = new Map([
   ["events --filter", jsonHint("events")],
   ["events --format", jsonHint("events")],
   ["exec -d", "muster exec NAME -- sh -c 'COMMAND >/dev/null 2>&1 &'"],
-  ["delete --force", "omit the flag: muster delete NAME does not prompt"],
+  ["delete --force", "--yes"],
   [
     "delete -v",
     "--all --volumes for a whole namespace, or muster volume rm NAME/VOLUME once the deployment is gone",

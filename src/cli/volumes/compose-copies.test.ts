@@ -31,7 +31,7 @@ test("a replicated service is renamed only by way of a plain volume", async () =
   const refusal = "shop/store would start with an empty volume data";
   await apply(replicated("db"));
   expect(await apply(replicated("store"))).toContain(refusal);
-  expect(await node.muster("delete db -n shop --wait")).toMatchObject({ code: 0 });
+  expect(await node.muster("delete db --yes -n shop --wait")).toMatchObject({ code: 0 });
   expect(await apply(replicated("store"))).toContain(refusal);
   for (const step of [plain("db"), plain("store"), replicated("store")]) expect(await apply(step)).toBe("");
 });
@@ -78,7 +78,7 @@ test("a snapshot from before x-muster-copies is restored into the service that h
 test("a snapshot of a removed shared volume does not replace a service's other data of that name", async () => {
   await apply(plain("db"));
   await node.muster("volume snapshot shop/volume:data --name one");
-  await node.muster("delete shop/db --wait");
+  await node.muster("delete shop/db --yes --wait");
   await follow((await node.muster("volume rm shop/data")).errors);
   await apply(replicated("db"));
   expect((await node.muster("volume restore shop/volume:data@one")).errors).toContain("nothing was changed");

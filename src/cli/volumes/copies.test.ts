@@ -100,7 +100,7 @@ test("ps and volume ls follow the loss of each copy, and volume rm removes the l
   await until("ps", "waits for n2, which has the data (volumes data, logs); the data on n3 is outdated");
   expect(await output("volume ls")).toContain("data n2 64Mi ? primary: current, machine down");
 
-  await output("delete db --wait");
+  await output("delete db --yes --wait");
   await until("volume ls", "data n2 64Mi ? copy: unknown, machine down");
   expect(await remove(3)).toContain("n2 does not respond");
   await world.startAgent(world.node(2));

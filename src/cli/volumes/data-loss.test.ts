@@ -58,7 +58,7 @@ test("volume rm removes the volume of a replica that was scaled away, and a left
   await apply("name: db, replicas: 2, mounts: [{ volume: data, target: /d, perReplica: true }]");
   await node.muster("scale db 1 --wait");
   await until("volume rm db/data.1 --yes", /: removed/);
-  await node.muster("delete db --wait");
+  await node.muster("delete db --yes --wait");
   expect(await decline("volume rm db/data.0")).toMatch(/^note: .*deletes all its files.*: removed/s);
 });
 
@@ -67,7 +67,7 @@ test("volume rm asks before it removes the last copy", async () => {
   for (const name of ["db", "other"]) {
     await apply(replicated.replace("db", name));
     await until("ps", /n.\+n. /);
-    await node.muster(`delete ${name} --wait`);
+    await node.muster(`delete ${name} --yes --wait`);
   }
   await until("volume rm other/data", /n2 keeps the latest data.*: removed/s);
   await defined(node.world.node(2).agent, "an agent").volumes.remove(

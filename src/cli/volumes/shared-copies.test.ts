@@ -91,7 +91,7 @@ test("a volume in use cannot be interrupted or removed", async () => {
   expect(await output("ps")).toContain("n2+n3 ok");
 });
 
-test.each([[["delete web", "delete worker"]], [["delete --all --yes --wait"]]])(
+test.each([[["delete web --yes", "delete worker --yes"]], [["delete --all --yes --wait"]]])(
   "after %p, volume rm removes both copies from a machine that has neither",
   async (commands) => {
     await start(3);

@@ -10,7 +10,7 @@ test("volumes are listed with their owner and removed individually", async () =>
   try {
     await muster("run web --name db -v data:/data --wait");
     await muster("run web -n shop -v data:/data --wait");
-    await muster("delete web -n shop --wait");
+    await muster("delete web --yes -n shop --wait");
     const rows = (await muster("volume ls")).out.split("\n").map((row) => row.split(/ {2,}/));
     expect(rows).toEqual([
       ["NAMESPACE", "DEPLOYMENT", "VOLUME", "NODE", "SIZE", "LAST USED", "STATUS"],
@@ -42,7 +42,7 @@ test("a volume's last use is when its last replica stopped", async () => {
     const usedAtMs = async (): Promise<number> =>
       JSON.parse((await muster("volume ls --json")).out)[0].usedAtMs;
     expect(await usedAtMs()).toBeGreaterThanOrEqual(runningAtMs);
-    await muster("delete db --wait");
+    await muster("delete db --yes --wait");
     expect(await usedAtMs()).toBeGreaterThanOrEqual(runningAtMs);
   } finally {
     await node.close();

@@ -27,7 +27,7 @@ const active = async () => (await client.deployments("shop")).filter(({ status }
 afterEach(async () => {
   mock.restore();
   for (const { namespace, name } of await client.deployments(undefined))
-    await node.muster(`delete ${namespace}/${name} --wait`);
+    await node.muster(`delete ${namespace}/${name} --yes --wait`);
   await node.muster("access rm ann");
 });
 
@@ -85,7 +85,7 @@ describe("a verifier of an operator-only deployment", () => {
   test("gets no editor while only a held update names it", async () => {
     await admin("sso/gate");
     const { spec } = await client.inspect(key("admin"));
-    await node.muster("delete shop/admin --wait");
+    await node.muster("delete shop/admin --yes --wait");
     await node.muster("apply -f - --wait", manifest("admin", {}));
     await client.declare(
       { ...spec, after: { "shop/absent": "ready" } },

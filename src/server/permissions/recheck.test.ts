@@ -23,7 +23,7 @@ const active = async () => (await client.deployments("shop")).filter(({ status }
 afterEach(async () => {
   mock.restore();
   for (const { namespace, name } of await client.deployments(undefined))
-    await node.muster(`delete ${namespace}/${name} --wait`);
+    await node.muster(`delete ${namespace}/${name} --yes --wait`);
   await node.muster("access rm ann");
 });
 

@@ -67,7 +67,7 @@ test("an editor can run the usual commands in their namespace", async () => {
   for (const words of [
     ...["apply -f - --wait", "plan -f -", "run web --name second --wait", "ps", "ps -A", "inspect app"],
     ...["logs app", "events app", "exec app exit 0", "scale second 2 --wait", "restart app --wait"],
-    ...["rollout history app", "rollout undo app --wait", "stop second", "delete second", "volume ls"],
+    ...["rollout history app", "rollout undo app --wait", "stop second", "delete second --yes", "volume ls"],
   ]) {
     const { code, errors } = await editor.muster(`-n shop ${words}`, file);
     expect(code, `${words}: ${errors}`).toBe(0);
@@ -83,7 +83,7 @@ test("a grant for one namespace makes it the default, and -n overrides it", asyn
 });
 
 test("volume rm uses the grant's only namespace", async () => {
-  for (const words of ["run web --name kept -v data:/data --wait", "delete kept --wait"])
+  for (const words of ["run web --name kept -v data:/data --wait", "delete kept --yes --wait"])
     expect((await editor.muster(words)).code).toBe(0);
   expect(await editor.muster("volume rm kept/data")).toMatchObject({ code: 0 });
 });
@@ -113,7 +113,7 @@ test("an editor cannot use the store of configs and secrets directly", async () 
 });
 
 test("a viewer reads the logs of a deleted deployment only in their own namespace", async () => {
-  for (const words of ["run web --name gone --wait", "delete gone --wait"])
+  for (const words of ["run web --name gone --wait", "delete gone --yes --wait"])
     for (const namespace of ["shop", "default"])
       expect((await root.muster(`-n ${namespace} ${words}`)).code).toBe(0);
   for (const words of ["gone", "--all"].map((what) => `logs ${what} --since 1970-01-02T00:00:00Z`)) {

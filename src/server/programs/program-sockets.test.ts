@@ -133,7 +133,7 @@ test("an editor may write only the pause key, and only in the store of a program
     for (const path of ["other/values/status", "fleet/values/muster.pause", "self/values/muster.pause"])
       expect(await statusOf(path, method)).toBe(403);
   }
-  await must("delete other -n shop --wait");
+  await must("delete other --yes -n shop --wait");
 });
 
 test("a program scales itself only under a quota, and the history names it", async () => {

@@ -58,7 +58,7 @@ export function* musterCommands(
     case "down":
       if (values.volumes === true) yield ["delete", "--all", "--volumes", ...inProject, "--yes"];
       else if (values["remove-orphans"] === true) yield ["delete", "--all", ...inProject, "--yes", ...wait];
-      else yield ["delete", "-f", "compose.yaml", ...inProject, ...wait];
+      else yield ["delete", "-f", "compose.yaml", "--yes", ...inProject, ...wait];
       return;
     default:
       throw new Error(`the manual has no equivalent of docker compose ${command}`);

@@ -116,7 +116,7 @@ test("with --prune, a renamed service keeps its published port", async () => {
     "shop/after was not created: port 8080",
   );
   expect(await names()).toEqual(["before", "mine", "other"]);
-  await node.muster("delete other -n shop --wait");
+  await node.muster("delete other --yes -n shop --wait");
   const plan = await node.muster("plan -f - --prune", publishing("after"));
   expect(plan.out).not.toContain("is used by");
 

@@ -72,5 +72,5 @@ test("a dependency cycle is reported", async () => {
   );
   expect((await node.muster("run web --name c --after c=ready")).code).toBe(2);
   expect((await node.muster("run web --after b=done")).errors).toContain("NAME=ready");
-  expect((await node.muster("delete a --wait")).out).toBe("default/a: gone\n");
+  expect((await node.muster("delete a --yes --wait")).out).toBe("default/a: gone\n");
 });

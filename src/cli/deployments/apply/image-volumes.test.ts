@@ -49,7 +49,7 @@ test("each main container and sidecar gets its own volume from one read, and an 
 
 test("a deleted service finds its volume again", async () => {
   await compose("again", { image: "redis" }, {}, "apply --wait");
-  await node.muster("delete again/app --wait");
+  await node.muster("delete again/app --yes --wait");
   const { out, errors } = await compose("again", { image: "redis" });
   expect(out + errors).toContain("the anonymous volume at /data has its files from before");
 });

@@ -123,7 +123,7 @@ test("a database that was deleted gets the migration, and an added volume or dep
     .replace("depends_on: [db]", "depends_on: [db, queue]");
   await apply(file);
   expect(await runs()).toBe(1);
-  await run("delete db --wait");
+  await run("delete db --yes --wait");
   await apply(file);
   expect(await runs()).toBe(2);
 });

@@ -67,7 +67,7 @@ async function createVolume(volume: string): Promise<void> {
   const mounts = `[{ volume: ${volume}, target: /x, shared: true }]`;
   const manifest = `{ name: filler, namespace: shop, image: web, mounts: ${mounts} }`;
   expect((await node.muster("apply -f - --wait", manifest)).code).toBe(0);
-  expect((await node.muster("delete shop/filler --wait")).code).toBe(0);
+  expect((await node.muster("delete shop/filler --yes --wait")).code).toBe(0);
 }
 
 test("a project from a laptop keeps its volume and its sealed file when it is applied on a node", async () => {

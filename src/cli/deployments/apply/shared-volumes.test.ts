@@ -224,7 +224,7 @@ test("a deployment's own volume must be shared before it is replicated", async (
   await write();
   const file = volume("uploads") + user("web", ["uploads"]);
   expect(await refusal(file)).toContain("apply twice");
-  await run("delete web --wait", undefined);
+  await run("delete web --yes --wait", undefined);
   expect(await refusal(file)).toContain("belongs to the deployment web");
   await apply(user("web", ["uploads"]));
   await apply(file);

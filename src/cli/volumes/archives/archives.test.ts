@@ -90,7 +90,7 @@ test("a folder that is imported before the first apply becomes the service's vol
   await apply(web);
   expect(await run("ps")).toContain("n3");
   expect([await rowsOf("web"), await snapshots()]).toEqual(["old", []]);
-  await run("delete web --wait");
+  await run("delete web --yes --wait");
   await waitFor("the volume is left over", async () => (await run("volume ls")).includes("left over"));
 });
 

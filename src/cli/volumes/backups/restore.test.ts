@@ -105,7 +105,7 @@ async function setUp(namespace: string, manifests: readonly string[]) {
 test("latest refuses for a volume that has started empty again, until the user has chosen", async () => {
   const { run, apply, backUp, contentOf, identityOf } = await setUp("again", [service("db")]);
   const [good, identity] = [await backUp({ name: "db" }, { isConfirmed: true }), await identityOf("db")];
-  await run("delete db --wait");
+  await run("delete db --yes --wait");
   await run("volume rm db/data --yes");
   expect(await run("volume restore db --backup latest", 1)).toContain(`db --backup ${good.slice(0, 8)}`);
   expect(await run("volume restore --all --backup latest")).not.toContain("no data is missing");

@@ -70,7 +70,7 @@ test("a command that runs during an earlier backup gets a backup of its own", as
 
 test("a recreated volume is noted until --force, and the removed volume keeps its backup", async () => {
   const old = idOf(await node.muster("volume backup"));
-  for (const words of ["delete db --wait", "volume rm db/data --yes"])
+  for (const words of ["delete db --yes --wait", "volume rm db/data --yes"])
     expect(await node.muster(words)).toMatchObject({ code: 0 });
   await apply(db);
   expect(await node.muster("volume backup")).toMatchObject({
@@ -123,7 +123,8 @@ test("an omitted place fails the command and shows as incomplete, until except n
   expect(await node.muster("volume backup")).toMatchObject({ code: 0 });
   expect(await states()).toEqual({ volumes: { db: "ok", wiki: "ok" }, dashboard: { db: "ok", wiki: "ok" } });
   await viewer.close();
-  for (const name of ["wiki", "files"]) expect((await node.muster(`delete ${name} --wait`)).code).toBe(0);
+  for (const name of ["wiki", "files"])
+    expect((await node.muster(`delete ${name} --yes --wait`)).code).toBe(0);
 });
 
 test("the command fails if the repository is damaged, or if the add-on has made no backup", async () => {

@@ -25,7 +25,7 @@ import { hasCode, ignoreRefusal, ProblemError } from "../../../model/problems/pr
 import { sanitize } from "../../../model/sanitize.ts";
 import { waitWithProgress } from "../../deployments/wait-with-progress.ts";
 import { show } from "../../root.ts";
-import { confirm } from "../../terminal/confirm.ts";
+import { requireConfirmation } from "../../terminal/confirm.ts";
 import { SeveralFailures, usageFailure } from "../../terminal/failure.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import { formatItem, listContents, listers, type Item } from "./contents.ts";
@@ -60,9 +60,7 @@ export async function deleteNamespace(
       ...unreachable.map((node) => `any data on ${node}, which does not respond`),
     ].map((line) => `  ${line}`);
     const question = [`this would permanently delete the namespace ${namespace}:`, ...list, ...warningLines];
-    if (context.console.terminal === undefined)
-      throw usageFailure(question.join("\n"), "add --yes to confirm");
-    await confirm(context.console, question.join("\n"));
+    await requireConfirmation(context.console, question.join("\n"));
   } else if (flags.json !== true)
     for (const line of warningLines) await context.console.writeError(`${line}\n`);
   const removed: Item[] = [];

@@ -120,7 +120,7 @@ test("snapshots outlive their deployment and volume, and both removals say so", 
   const { run, apply, exitsWith } = commandsIn("gone");
   await apply("{name: db, image: web, mounts: [data:/data], place: {on: [node=n1]}}");
   await run("volume snapshot db --name x");
-  expect(await run("delete db --wait")).toMatch(/1 snapshot of gone\/db .* remains/);
+  expect(await run("delete db --yes --wait")).toMatch(/1 snapshot of gone\/db .* remains/);
   expect(await run("volume restore db@x")).toContain("to undo this");
   expect(await exitsWith(2, "volume rm db/data x")).toContain("write gone/db@x");
   expect(await run("volume rm db/data")).toMatch(/2 snapshots of gone\/db .* remain/);
