@@ -65,6 +65,13 @@ const calm = {
   [container("memory_limit_bytes")]: always(100),
 };
 
+const ofDb = (name: string): string => `muster_${name}{namespace="shop",deployment="db",instance="n2"}`;
+const needsDb = {
+  [web("deployment_dependency", "n1", ',dependency="shop/db"')]: always(1),
+  [ofDb("deployment_declared")]: always(1),
+  [ofDb("deployment_well")]: always(1),
+};
+
 const stories: Readonly<Record<string, Timeline>> = {
   "nothing happens": { series: {}, fires: {} },
   "a backup is overdue from minute 5, and succeeds in minute 12": {
@@ -110,6 +117,29 @@ const stories: Readonly<Record<string, Timeline>> = {
     fires: {},
   },
   "a deployment is stopped": { series: { [running]: always(0) }, fires: {} },
+  "a dependency is stopped from minute 5 to minute 12": {
+    series: { ...needsDb, [ofDb("deployment_desired_replicas")]: "1x19 0x29 1x40" },
+    fires: { DependencyMissing: [7, 12] },
+  },
+  "a dependency is deleted in minute 5, and applied again in minute 12": {
+    series: { ...needsDb, [ofDb("deployment_declared")]: "1x19 stale _x29 1x40" },
+    fires: { DependencyMissing: [7, 12] },
+  },
+  "a dependency is a job between two runs": {
+    series: {
+      ...needsDb,
+      [ofDb("deployment_desired_replicas")]: always(0),
+      [ofDb("job_last_success_timestamp_seconds")]: always(1),
+    },
+    fires: {},
+  },
+  "a deployment is deleted together with its dependency": {
+    series: {
+      [web("deployment_dependency", "n1", ',dependency="shop/db"')]: "1x19 stale",
+      [ofDb("deployment_desired_replicas")]: "1x19 stale",
+    },
+    fires: {},
+  },
   "a deployment is deleted": {
     series: { [web("deployment_declared")]: "1x9 stale", [well]: "1x7 stale", [running]: "2x7 stale" },
     fires: {},

@@ -125,6 +125,19 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Requests to {{ $labels.namespace }}/{{ $labels.deployment }} keep failing: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
+      - alert: MusterDependencyMissing
+        # Only the dependency's own series show whether it is deleted or stopped. A job has no replicas between its runs.
+        expr: |
+          max by (namespace, deployment, dependency) (max_over_time(muster_deployment_dependency[1m]))
+            unless on (dependency) label_join(
+              (muster_deployment_declared or muster_deployment_desired_replicas) unless on (namespace, deployment) (
+                muster_deployment_desired_replicas == 0 unless on (namespace, deployment) muster_job_last_success_timestamp_seconds
+              ), "dependency", "/", "namespace", "deployment"
+            )
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.deployment }} needs {{ $labels.dependency }}, which is deleted or stopped: muster ps -n {{ $labels.namespace }}"
       - alert: MusterDeploymentUnwell
         # A single restart or limit hit counts as a problem for at most ten minutes. This alert is suppressed if a more specific one fires.
         expr: |

@@ -164,7 +164,7 @@ export function rateFleet(state: FleetState, nowMs: number): readonly RatedDeplo
         : problemsOfWatched(view, unsure.has(name) ? "member" : "steward", { nowMs, others });
     return { name, view, problems };
   });
-  const rated = rateDeployments(inputs, [...state.machines.values()]);
+  const rated = rateDeployments(inputs, [...state.machines.values()], (name) => state.isWatched(name));
   return [...rated.values()].filter(({ name }) => state.deployments.has(name) || state.unsure?.has(name));
 }
 

@@ -35,6 +35,11 @@ export class FleetState {
     this.#namespaces = namespaces;
   }
 
+  /** A watch of a single namespace includes no other. */
+  isWatched(name: DeploymentName): boolean {
+    return this.#namespaces?.length !== 1 || this.isWanted(name);
+  }
+
   apply(line: WatchLine | StoresLine): void {
     if ("synced" in line) {
       this.unfiltered.unsure = new Set(line.unsure);

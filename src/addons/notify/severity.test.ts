@@ -11,8 +11,8 @@ import { Notifier, type Ledger } from "./notifier.ts";
 import { postOf, services } from "./services.ts";
 
 /** Returns a function that applies changes, and returns the messages of the next `seconds`. */
-function listen(told: Ledger["told"] = {}) {
-  const state = new FleetState(["shop"]);
+function listen(told: Ledger["told"] = {}, namespaces = ["shop"]) {
+  const state = new FleetState(namespaces);
   const notifier = new Notifier({ sinceMs: 0, told }, { gatherMs: 2_000, patienceMs: 10_000 });
   let nowMs = 0;
   return (seconds: number, ...changes: readonly (WatchedDeployment | NodeView)[]): readonly Message[] => {
@@ -35,6 +35,16 @@ test("a change from at risk to down is reported despite flap damping, unless it 
   expect([...after(20, atRisk), ...after(5, down), ...after(20, atRisk)]).toEqual([]);
   expect(after(15, down)).toMatchObject([{ severity: "down", summary: "shop is down" }]);
   expect(after(60)).toEqual([]);
+});
+
+test("a missing dependency is reported and resolved, unless its namespace is not watched", () => {
+  const client = watched("web", [ready], { after: { "data/db": "ready" } });
+  expect(listen()(15, client)).toEqual([]);
+  const after = listen({}, ["shop", "data"]);
+  expect(JSON.stringify(after(15, client))).toContain("shop/web needs data/db, which does not exist");
+  expect(after(60, watched("db", [ready], { namespace: "data" }))).toMatchObject([
+    { items: [{ state: "well" }] },
+  ]);
 });
 
 test("a change from down to at risk is no recovery, and the next outage is reported", () => {

@@ -71,13 +71,8 @@ export function registerDelete(program: Program, context: CliContext): void {
         await removeUnusedHistories(client, declaredKeys(declared));
         await noteGitops(writes);
         await showWrites(context, client, output.withMessages(writes), flags, rest);
-        await noteRemainingSnapshots(
-          context,
-          flags,
-          client,
-          writes.map(({ key }) => key),
-        );
-        return;
+        const deleted = writes.map(({ key }) => key);
+        return noteRemainingSnapshots(context, flags, client, deleted);
       }
       if (flags.envFile.length + flags.profile.length > 0)
         throw usageFailure("--env-file and --profile require a Compose file", "specify the file with -f");
@@ -104,13 +99,8 @@ export function registerDelete(program: Program, context: CliContext): void {
         await recordClaims();
         await noteGitops(writes);
         await showWrites(context, client, writes, flags, rest);
-        await noteRemainingSnapshots(
-          context,
-          flags,
-          client,
-          writes.map(({ key }) => key),
-        );
-        return;
+        const deleted = writes.map(({ key }) => key);
+        return noteRemainingSnapshots(context, flags, client, deleted);
       }
       const key = deploymentTarget(name, flags.namespace);
       if (flags.yes !== true) await confirmDeletion(context.console, client, [key], "name");

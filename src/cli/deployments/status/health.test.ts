@@ -94,6 +94,8 @@ test("a dependency in another namespace is missing only for a caller who may rea
     await node.muster("delete data/db --yes --wait");
     expect((await node.muster("ps -n shop")).out).toContain("needs data/db, which does not exist");
     expect((await viewer.muster("ps -n shop")).out).toEndWith(" ok\n");
+    await node.muster("apply -n shop -f - --wait", "{name: web, image: web}");
+    expect((await node.muster("ps -n shop")).out).toEndWith(" ok\n");
   } finally {
     await viewer.close().then(() => node.close());
   }
