@@ -12,6 +12,7 @@ import {
 import { defined } from "../../src/model/assert.ts";
 import { roles, type Caller } from "../../src/model/permissions/caller.ts";
 import { caughtUpWithinMs } from "../../src/node/fleet/directory/fleet-record.ts";
+import { Access } from "../../src/node/fleet/trust/access.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
@@ -125,6 +126,33 @@ test("a revocation wins over concurrent changes across a partition, regardless o
   expect(inForce()).toEqual(["cy has the viewer role in shop"]);
   await add(there, ann);
   expect(inForce()).toEqual(["ann has the editor role in blog, shop; cy has the viewer role in shop"]);
+});
+
+test("a deployer's grant waits until no node has protocol 6, counts as an editor's, and merges to the lower role", async () => {
+  await fleet(3);
+  const [here, there] = [world.node(1), world.node(3)];
+  const restartWith = async (protocolVersions: readonly [number, number]): Promise<void> => {
+    world.killAgent(there);
+    await world.startAgent(Object.assign(there, { protocolVersions }));
+    await world.run(caughtUpWithinMs);
+  };
+  const ci: Caller = { name: "ci", role: "deployer", namespaces: ["shop"] };
+  await restartWith([6, 6]);
+  expect(await tryToAdd(here, ci)).toMatchObject({ error: { code: "unsupported" } });
+  await restartWith([6, 7]);
+  await add(here, ci);
+  const access = accessAt(there);
+  expect(access instanceof Access && ["shop", "blog"].map((one) => access.hasEditor(one))).toEqual([
+    true,
+    false,
+  ]);
+  cutOff([there]);
+  await add(here, { ...ci, role: "editor" });
+  await add(there, { ...ci, namespaces: ["blog", "shop"] });
+  await add(here, { ...ci, name: "cy" });
+  await add(there, { name: "cy", role: "viewer" });
+  await heal();
+  expect(inForce()).toEqual(["ci has the deployer role in shop; cy has the viewer role in shop"]);
 });
 
 test("restoring a backup does not restore access that was revoked before or after the backup", async () => {

@@ -7,6 +7,7 @@ import { refuseBlindPrune, type Declared, type Key } from "./declared.ts";
 import type { ApplyOptions, AreRunning, Work } from "./kind.ts";
 import { kinds } from "./kinds.ts";
 import { joined, nothingWritten, writeConcurrently, writeEach, type SeveralWrites } from "./batch-writes.ts";
+import { requireRole } from "./deployments/permission-check.ts";
 import { refuseUnreadPrune } from "./prune-guard.ts";
 import { waitForAll } from "./waiting.ts";
 import { deploymentName } from "../model/deployment/spec.ts";
@@ -122,6 +123,7 @@ async function applyResolved(
   const specs = deploymentsIn(declared.declarations);
   const undeclared = works.flatMap((work) => work.left);
   if (options.prune === true) {
+    if (undeclared.length > 0) await requireRole(client, "editor", "pruning");
     refuseUnreadPrune(declared.coverage, undeclared);
     await refuseClaimRemoval(client, undeclared, specs);
   }

@@ -4,6 +4,7 @@ import type { Difference } from "../manifest/differences.ts";
 import { refuseBlindPrune, type Declared } from "./declared.ts";
 import type { ApplyOptions, Plan } from "./kind.ts";
 import { kinds } from "./kinds.ts";
+import { requireRole } from "./deployments/permission-check.ts";
 import { refuseUnreadPrune } from "./prune-guard.ts";
 import { resolveObjects } from "./resolved.ts";
 import type { Change } from "./changes.ts";
@@ -24,10 +25,9 @@ export async function plan(
   const resolved = await resolveVolumes(client, withObjects, options);
   const plans = await Promise.all(kinds.map((kind) => kind.plan(client, resolved, options)));
   const changes = plans.flatMap((one) => one.changes);
-  refuseUnreadPrune(
-    declared.coverage,
-    changes.filter(({ action }) => action === "delete"),
-  );
+  const deleted = changes.filter(({ action }) => action === "delete");
+  if (deleted.length > 0) await requireRole(client, "editor", "pruning");
+  refuseUnreadPrune(declared.coverage, deleted);
   return {
     changes: options.values === true ? changes : changes.map(withoutValues),
     specs: plans.flatMap(({ specs = [] }) => specs),

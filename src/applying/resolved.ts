@@ -8,6 +8,7 @@ import type { NamespaceSnapshot } from "../kubernetes/objects/snapshot.ts";
 import { formatPlace } from "../manifest/manifest.ts";
 import { deploymentName, type DeploymentSpec } from "../model/deployment/spec.ts";
 import type { Declared, Key, Resolved } from "./declared.ts";
+import { requireRole } from "./deployments/permission-check.ts";
 import type { ApplyOptions } from "./kind.ts";
 import type { SeveralWrites } from "./batch-writes.ts";
 import { ignoreRefusal, ProblemError } from "../model/problems/problem.ts";
@@ -23,6 +24,7 @@ export async function resolveObjects(
   options: ResolveOptions,
 ): Promise<Declared> {
   if (kubernetes === undefined) return declared;
+  if (client !== undefined) await requireRole(client, "editor", "applying Kubernetes objects");
   const { withObjects } = await import("./kubernetes/resolve.ts");
   const result = await withObjects(client, declared, kubernetes, options);
   await options.onMessages?.(result.resolved.messages);

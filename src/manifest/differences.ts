@@ -3,6 +3,7 @@ import { exactBytes } from "../format/bytes.ts";
 import type { ContainerTemplate, DeploymentSpec, Mount } from "../model/deployment/spec.ts";
 import { mainContainerName } from "../model/deployment/template.ts";
 import { withoutHashes } from "../model/permissions/password-hash.ts";
+import { withheld } from "../model/permissions/redaction.ts";
 import { formatPath, type PathKey } from "./field-path.ts";
 import { writtenMode, writtenMount } from "./schemas/mount-schema.ts";
 import { writtenContainer, writtenSpec } from "./tables/spec-fields.ts";
@@ -237,7 +238,10 @@ function add(
 ): void {
   if (value === undefined) return;
   const set = (text: string): void =>
-    void fields.set(formatPath(path), { text, isPrivate: isPrivate || withoutHashes(text, "") !== text });
+    void fields.set(formatPath(path), {
+      text,
+      isPrivate: isPrivate || withoutHashes(text, withheld).includes(withheld),
+    });
   if (typeof value === "string") set(value);
   else if (isList(value)) {
     if (value.length > 0) set(JSON.stringify(value));

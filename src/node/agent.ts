@@ -58,6 +58,7 @@ export class Agent implements NodeApi {
   readonly problems: NodeApi["problems"];
   readonly gauges: NodeApi["gauges"];
   readonly keyedHash: NodeApi["keyedHash"];
+  readonly seal: NodeApi["seal"];
   readonly endpointsDriver: Modules["endpointsDriver"];
   readonly watch: Modules["watchService"];
   /** Whether the node has left with `forget`. The owner of the data directory then removes the keys. */
@@ -100,6 +101,7 @@ export class Agent implements NodeApi {
     this.problems = modules.promiseTable.problems;
     this.gauges = modules.meters.programs;
     this.keyedHash = ports.seal.keyedHash;
+    this.seal = ports.seal;
     this.endpointsDriver = modules.endpointsDriver;
     this.watch = modules.watchService;
   }

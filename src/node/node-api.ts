@@ -2,6 +2,7 @@
  * The interface that a running node offers to the HTTP API, and through it to the CLI and other clients. Any
  * node serves any call and forwards it to another node or cohort if needed, so callers never route.
  */
+import type { FileSeal } from "./identity/file-seal.ts";
 import type { AccessApi } from "../api/access.ts";
 import type { ConfigsApi } from "../api/configs.ts";
 import type { ContainersApi } from "../api/containers.ts";
@@ -39,6 +40,7 @@ export interface NodeApi {
   readonly problems: Pick<ProblemLeases, "report">;
   readonly gauges: Pick<ProgramGauges, "report">;
   readonly keyedHash: (text: string) => string;
+  readonly seal: Pick<FileSeal, "seal" | "open" | "isSealedFor">;
   /** The images of the local node. */
   readonly images: ImagesApi;
   /** The volumes of the local node. */

@@ -78,6 +78,26 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     expect(await root("ps", "-A")).not.toContain("blog");
   });
 
+  test("a deployer's token applies and undoes, and neither enters, reads values nor deletes", async () => {
+    const token = (
+      await root(..."access add deploy --role deployer -n shop --token --expires=1d".split(" "))
+    ).trim();
+    const deploy = (words: string, key?: string) => {
+      const fields = { command: ["sleep", "1000"], stopTimeout: "1s", env: { KEY: key } };
+      const manifest = JSON.stringify({ name: "api", image: lab.fleet.image, ...fields });
+      return run(command(words.split(" ")), envOf(token), manifest);
+    };
+    const apply = (key: string) => deploy("apply -f - --application api --wait", key);
+    for (const key of ["hunter1", "hunter2"]) expect(await apply(key)).toMatchObject({ code: 0 });
+    expect((await apply("hunter2")).out).toContain("unchanged");
+    expect(await deploy("rollout undo --application api --wait")).toMatchObject({ code: 0 });
+    expect(await root("exec", "shop/api", "--", "env")).toContain("KEY=hunter1");
+    expect((await deploy("inspect api --json")).out).toMatch(/"KEY": ?"muster-withheld/);
+    for (const words of ["exec api -- env", "delete api --yes"])
+      expect((await deploy(words)).errors).toContain("requires the editor role");
+    await root("delete", "shop/api", "--wait");
+  });
+
   test("a token for a pattern creates previews until their shared quota is full", async () => {
     const token = (
       await root("access", "add", "previews", "--role", "editor", "-n", "pr-*", "--token", "--expires=1d")

@@ -9,7 +9,7 @@ import { poll } from "../../client/waiting/wait.ts";
 import { defined } from "../../model/assert.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { hasRoleIn } from "../../model/permissions/caller.ts";
+import { countsAsEditor, hasRoleIn } from "../../model/permissions/caller.ts";
 import { isFinished } from "../../model/storage/snapshot.ts";
 import type { RunContext } from "../addon.ts";
 import { nodesWithoutData } from "./capacity.ts";
@@ -109,7 +109,7 @@ export function portsOf(
     },
     async invite(name) {
       const editor = (await client.access()).access.find(
-        (one) => one.role === "editor" && hasRoleIn(one, "editor", self.namespace),
+        (one) => countsAsEditor(one) && hasRoleIn(one, "deployer", self.namespace),
       );
       if (editor !== undefined)
         throw new Error(

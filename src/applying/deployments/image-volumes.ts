@@ -21,8 +21,7 @@ import { imageVolumeMountsOf, ownVolumeMount } from "../../model/storage/replica
 import type { DeploymentView } from "../../model/views.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { Resolved } from "../declared.ts";
-import { hasSecrets } from "../../model/container/secret-file.ts";
-import type { MovedTags } from "./moved-tags.ts";
+import { comparable, type MovedTags } from "./moved-tags.ts";
 import { copiesConflict } from "../../model/storage/copies-conflicts.ts";
 import { behindProblem } from "../../model/fleet/protocol.ts";
 import { withoutOrder } from "../../model/deployment/stop-first.ts";
@@ -136,7 +135,7 @@ export async function isKnownVersion(
   { spec: deployed, heldUpdate, rollout }: DeploymentView,
 ): Promise<boolean> {
   const others = [heldUpdate, rollout?.failure].map((one) => one && baseHash(one.templateHash));
-  const { template } = hasSecrets(spec.template) ? await client.sealed(spec) : spec;
+  const { template } = await comparable(client, spec, deployed);
   return [templateHashOf(deployed.template), ...others].includes(templateHashOf(template));
 }
 

@@ -19,6 +19,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import type { ApplyOptions } from "../kind.ts";
 import type { MovedTag, Note } from "../note.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
+import { hasWithheld } from "../../model/permissions/redaction.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import { canonicalReference } from "../../model/images/image-name.ts";
 import { chooseLoad, isBuild, withHeldPins } from "../../model/images/load-choice.ts";
@@ -96,8 +97,17 @@ export async function changesTemplate(
   view: DeploymentView | undefined,
 ): Promise<boolean> {
   if (view === undefined) return true;
-  const { template } = hasSecrets(spec.template) ? await client.sealed(spec) : spec;
+  const { template } = await comparable(client, spec, view.spec);
   return templateHashOf(template) !== templateHashOf(view.spec.template);
+}
+
+/** Returns `spec` in the form in which the caller reads `deployed`: with its secrets sealed, and masked for a deployer. */
+export async function comparable(
+  client: MusterClient,
+  spec: DeploymentSpec,
+  deployed: DeploymentSpec | undefined,
+): Promise<DeploymentSpec> {
+  return hasSecrets(spec.template) || (deployed && hasWithheld(deployed)) ? client.sealed(spec) : spec;
 }
 
 /** Returns the fleet's loaded images. Sends a request only if one of the tags or pins may refer to one. */

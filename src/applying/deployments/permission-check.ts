@@ -6,6 +6,8 @@ import { hasCode, ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { configNamesOf } from "../../model/storage/config.ts";
+import { formatCaller } from "../../model/permissions/access.ts";
+import { hasRoleIn, type Caller, type Role } from "../../model/permissions/caller.ts";
 import { specProblem } from "../../model/permissions/confinement.ts";
 
 export async function refuseForbidden(client: MusterClient, specs: readonly DeploymentSpec[]): Promise<void> {
@@ -13,6 +15,20 @@ export async function refuseForbidden(client: MusterClient, specs: readonly Depl
   if ((await client.self()).role === "operator") return;
   // `sealed` validates the spec like a real write, but changes nothing.
   for (const spec of specs) await client.sealed(spec).catch(throwIfDenied);
+}
+
+/** Throws if the caller's role is too low for an action that takes several requests. Returns the caller. */
+export async function requireRole(
+  client: MusterClient,
+  least: Role,
+  action: string,
+  namespace?: string,
+): Promise<Caller> {
+  const self = await client.self();
+  const caller = { ...self, name: self.caller };
+  if (hasRoleIn(caller, least, namespace)) return caller;
+  const message = `${formatCaller(caller)}, and ${action} requires the ${least} role${namespace ? ` in ${namespace}` : ""}`;
+  throw new ProblemError({ code: "forbidden", message, next: "ask an operator" });
 }
 
 /** Throws if the agent would refuse an operator-only spec, because editors would have a way into the deployment. */

@@ -5,7 +5,6 @@ import { baseHash } from "../../model/deployment/spec-version.ts";
 import { updateStopsFirst } from "../../model/deployment/stop-first.ts";
 import { ProblemError, hasCode } from "../../model/problems/problem.ts";
 import { otherFieldChanges } from "../../model/deployment/spec-changes.ts";
-import { hasSecrets } from "../../model/container/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { formatImages, versionContents } from "../../model/deployment/template.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
@@ -15,7 +14,7 @@ import { differences } from "../../manifest/differences.ts";
 import { missingObjects, type Declared } from "../declared.ts";
 import type { ApplyOptions, Plan } from "../kind.ts";
 import type { Note } from "../note.ts";
-import type { MovedTags } from "./moved-tags.ts";
+import { comparable, type MovedTags } from "./moved-tags.ts";
 import { survey, type Survey } from "./survey.ts";
 import { ownNetwork, portRefusals, conflictingPorts, publishedBy } from "./port-conflicts.ts";
 import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
@@ -59,8 +58,8 @@ export async function planFrom(
   /** The step of each deployment that gets a new version. */
   const steps = new Map<string, number>();
   for (const written of sequence.inOrder(specs)) {
-    const spec = await asDeclared(client, written);
-    const { view, doubts = [] } = await existing(client, spec);
+    const { view, doubts = [] } = await existing(client, written);
+    const spec = await asDeclared(client, written, view);
     const tags = tagsOf(written);
     const takenPorts = conflictingPorts(spec, view, sharers);
     // A new deployment with zero replicas may declare a port that is in use, because the port is not needed
@@ -95,7 +94,7 @@ export async function planFrom(
         ...(isOther ? [] : editedFileNotes(view, declared.coverage)),
         ...(isOther && view !== undefined ? sequence.skippedJobNotes(written, awaits) : []),
         ...outageNotes(declared, spec, view, tags),
-        ...(!isOther && isReverted(view, templateHashOf(spec.template))
+        ...(!isOther && isReverted(view, baseHash(view.templateHash))
           ? [{ kind: "ends-failure" } as const]
           : []),
       ],
@@ -127,8 +126,13 @@ function numbered(
     .toSorted((a, b) => (a.step ?? 0) - (b.step ?? 0));
 }
 
-export async function asDeclared(client: MusterClient, spec: DeploymentSpec): Promise<DeploymentSpec> {
-  return hasSecrets(spec.template) ? client.sealed(spec) : asSupported(client, spec);
+export async function asDeclared(
+  client: MusterClient,
+  spec: DeploymentSpec,
+  view: DeploymentView | undefined,
+): Promise<DeploymentSpec> {
+  const sealed = await comparable(client, spec, view?.spec);
+  return sealed === spec ? asSupported(client, spec) : sealed;
 }
 
 /**

@@ -42,7 +42,7 @@ export async function syncStatusOf(
   written: DeploymentSpec,
   listed: DeploymentView | undefined,
 ): Promise<SyncStatus> {
-  const spec = await asDeclared(client, written);
+  const spec = await asDeclared(client, written, listed);
   const version = templateHashOf(spec.template);
   const { view, doubts } =
     listed?.status === "active" ? { view: listed, doubts: undefined } : await existing(client, spec);

@@ -83,7 +83,7 @@ export async function workOfDeployments(
     return (
       view === undefined ||
       sequence.runsAgain(spec) ||
-      isOtherVersion(await asDeclared(client, spec), view, tagsOf(spec))
+      isOtherVersion(await asDeclared(client, spec, view), view, tagsOf(spec))
     );
   });
   const write = async (spec: DeploymentSpec): Promise<DeploymentWrite> => {
@@ -147,7 +147,11 @@ async function pinsToRunAgain(
   spec: DeploymentSpec,
 ): Promise<readonly Pin[]> {
   const [view, tags] = [sequence.viewOf(spec), tagsOf(spec)];
-  if (view === undefined || hasFailed(view) || isOtherVersion(await asDeclared(client, spec), view, tags))
+  if (
+    view === undefined ||
+    hasFailed(view) ||
+    isOtherVersion(await asDeclared(client, spec, view), view, tags)
+  )
     return tags.pins;
   return distinctPins([...tags.pins, ...(view.pins ?? [])]);
 }
@@ -162,7 +166,7 @@ function pendingChanges(
     async read() {
       const view = views.get(deploymentName(spec)) ?? (await activeView(client, spec));
       // The write reports a spec that is refused.
-      const sealed = (view && (await asDeclared(client, spec).catch(ignoreRefusal))) ?? spec;
+      const sealed = (view && (await asDeclared(client, spec, view).catch(ignoreRefusal))) ?? spec;
       const { action, fields } = changeOf(sealed, view, tagsOf(spec));
       const entry = {
         name: spec.name,

@@ -9,6 +9,7 @@ import {
 } from "../../manifest/compose/volumes/fleet-data.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { formatUnreached } from "../../model/fleet/listing.ts";
+import { countsAsEditor } from "../../model/permissions/caller.ts";
 import type { Key } from "../declared.ts";
 import { activeView } from "../releases/progress.ts";
 
@@ -56,7 +57,7 @@ async function readDeployed(client: MusterClient, namespace: string): Promise<De
   return {
     specs: active.filter(isKnown).map(({ spec }) => spec),
     unknown: active.filter((one) => !isKnown(one)).map(({ name }) => name),
-    isEditor: role === "editor",
+    isEditor: countsAsEditor({ role }),
   };
 }
 

@@ -7,7 +7,7 @@ import { readAll } from "../../client/queries/known-views.ts";
 import type { Composed } from "../../manifest/compose/compose.ts";
 import { differences, secretPlaceholder } from "../../manifest/differences.ts";
 import type { Fault } from "../../manifest/yaml/source.ts";
-import { hasSecrets } from "../../model/container/secret-file.ts";
+import { comparable } from "../deployments/moved-tags.ts";
 import { allKnown, isKnown } from "../../model/deployment/listed-deployment.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { boundPathsOf } from "../../model/deployment/template.ts";
@@ -43,7 +43,6 @@ export async function checkProjectName(
     (one) => one.status === "active" && (isKnown(one) || own.specs.some(({ name }) => name === one.name)),
   );
   const deployed = allKnown(listed, `its value of ${variable} is not known`).map(({ spec }) => spec);
-  const sealed = async (spec: DeploymentSpec) => (hasSecrets(spec.template) ? client.sealed(spec) : spec);
   const uses: Use[] = [];
   for (const spec of own.specs) {
     const next = followed.value.specs.find(({ name }) => name === spec.name);
@@ -53,7 +52,15 @@ export async function checkProjectName(
       ({ name, application }) => !services.has(name) && application === (names.manager ?? spec.application),
     );
     for (const current of namesake.length > 0 ? namesake : removed)
-      if (next !== undefined) uses.push(...usesIn(current, await sealed(spec), await sealed(next), names));
+      if (next !== undefined)
+        uses.push(
+          ...usesIn(
+            current,
+            await comparable(client, spec, current),
+            await comparable(client, next, current),
+            names,
+          ),
+        );
   }
   for (const path of pathsOnlyIn(own, followed.value))
     if (deployed.some((spec) => mounts(spec, path))) uses.push({ field: path, value: "unclear" });

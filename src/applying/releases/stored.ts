@@ -38,7 +38,7 @@ const beforeSchema = v.object({
   pruned: v.optional(v.custom<ReplicaTemplate>(isMap)),
 });
 
-/** Viewers do not receive the fields named `before`. For others, a missing `before` means "created". */
+/** Viewers get no `before`, and deployers a masked one (server/permissions/masks.ts). Otherwise, none means "created". */
 const releaseSchema = v.object({
   number: count,
   atMs: count,

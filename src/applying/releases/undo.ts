@@ -5,7 +5,6 @@
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { ApplicationKey, UndoPlan } from "../../model/deployment/release.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { isAllowed } from "../../model/permissions/caller.ts";
 import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import { named } from "../batch-writes.ts";
 import type { Key } from "../declared.ts";
@@ -24,6 +23,7 @@ import {
 import { prepareUndo, rangeOf, type Prepared, type UndoOptions } from "./undo-plan.ts";
 import { restoredSpec, type Decision } from "./undo-steps.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import { requireRole } from "../deployments/permission-check.ts";
 import { waitUntilStopped } from "../deployments/writes.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { sleep } from "../../client/sleep.ts";
@@ -53,7 +53,8 @@ export async function planUndo(
   key: ApplicationKey,
   options: UndoOptions = {},
 ): Promise<UndoPlan> {
-  await requireEditor(client, key);
+  // A viewer receives the history without the earlier states, and would get a wrong plan.
+  await requireRole(client, "deployer", "an undo", key.namespace);
   const prepared = await prepareUndo(client, key, options);
   await checkUndo(client, prepared);
   return prepared.plan;
@@ -65,14 +66,14 @@ export async function undoRelease(
   key: ApplicationKey,
   options: UndoOptions = {},
 ): Promise<Undone> {
-  const { caller } = await requireEditor(client, key);
+  const caller = await requireRole(client, "deployer", "an undo", key.namespace);
   const { namespace } = key;
   const prepared = await prepareUndo(client, key, options);
   const { plan, objects, deployments } = prepared;
   const write = await checkUndo(client, prepared);
   const moves = hostMovesOfUndo(prepared);
   const { early, late } = stepsOf(prepared, moves);
-  const number = await record(client, prepared, { ...options, author: options.author ?? caller });
+  const number = await record(client, prepared, { ...options, author: options.author ?? caller.name });
   const failures = new Map<Step, unknown>();
   const attempt = async (step: Step): Promise<void> => {
     const target = { namespace, name: step.name };
@@ -112,14 +113,6 @@ export async function undoRelease(
     if (refusals.length === 0) throw error;
   });
   return { plan, number, refusals };
-}
-
-/** A viewer receives the history without the earlier states, and would get a wrong plan. */
-async function requireEditor(client: MusterClient, { namespace }: ApplicationKey) {
-  const self = await client.self();
-  if (isAllowed({ ...self, name: self.caller }, "change", namespace)) return self;
-  const message = `an undo requires the editor role in the namespace ${namespace}`;
-  throw new ProblemError({ code: "forbidden", message, next: "ask an editor or an operator" });
 }
 
 async function record(

@@ -126,7 +126,10 @@ async function refuseEdits(
   for (const view of views) {
     const written = project && serviceIn(project, view);
     if (written === undefined) continue;
-    const paths = changedPaths(view.spec, await asDeclared(client, withEdits(view.spec, written, edit)));
+    const paths = changedPaths(
+      view.spec,
+      await asDeclared(client, withEdits(view.spec, written, edit), view),
+    );
     if (paths.length > 0) throw unapplied(view, paths);
   }
 }

@@ -1,10 +1,10 @@
-/** Pod tokens do not expire, and editors can read them. A user who loses that role therefore keeps valid tokens. */
+/** Pod tokens do not expire, and editors and deployed images can read them. A user who loses that role therefore keeps valid tokens. */
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { AccessChange } from "../../model/permissions/access.ts";
 import { hasRoleIn } from "../../model/permissions/caller.ts";
 import { leaseStoreName as podApi } from "../../model/storage/store.ts";
 
-/** Returns a note for each namespace that has pod tokens, and in which the user is no longer an editor. */
+/** Returns a note for each namespace that has pod tokens, and in which the user can no longer deploy. */
 export async function podTokenNotes(
   client: MusterClient,
   { name, before, grant }: AccessChange,
@@ -17,7 +17,7 @@ export async function podTokenNotes(
   const documents = await client.documents.list(home).catch(() => []);
   return documents
     .flatMap((document) => (document.name.startsWith(prefix) ? document.name.slice(prefix.length) : []))
-    .filter((one) => hasRoleIn(before, "editor", one) && !(grant && hasRoleIn(grant, "editor", one)))
+    .filter((one) => hasRoleIn(before, "deployer", one) && !(grant && hasRoleIn(grant, "deployer", one)))
     .map((namespace) =>
       [
         `note: ${name} may have copied the tokens of pods in ${namespace}, which stay valid. To invalidate them, run:`,

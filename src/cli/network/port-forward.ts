@@ -43,7 +43,7 @@ export function registerPortForward(program: Program, context: CliContext): void
       // Check permissions early too. If the user's role may not forward ports, send one request now: the
       // agent rejects the request with the reason, and opens no connection.
       const { role } = await client.self();
-      if (role === "viewer" || (role === "editor" && specProblem(spec) !== undefined))
+      if (role !== "operator" && (role !== "editor" || specProblem(spec) !== undefined))
         (await client.forward(target.key, { port: pairs[0]?.remote ?? 1 })).kill();
       const servers: Server[] = [];
       try {

@@ -83,7 +83,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   access: [
     "muster access add ann --role viewer -A",
     "muster access add bob --role editor -n shop -n blog",
-    "muster access add ci --role editor -n shop --token --expires 90d",
+    "muster access add ci --role deployer -n shop --token --expires 90d",
     "muster access ls",
     "muster access rm ann",
   ],

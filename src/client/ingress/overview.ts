@@ -18,8 +18,6 @@ import {
 } from "../../model/ingress/status.ts";
 import { verifierUseOf } from "../../model/ingress/verifiers.ts";
 import type { DeploymentName } from "../../model/ids.ts";
-import type { Json } from "../../model/deployment/programs.ts";
-import { withheld } from "../../model/permissions/redaction.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import type { WatchedDeployment } from "../../model/watch/stream.ts";
@@ -60,16 +58,7 @@ export function declarerOf(
   const { programs, ports, running, desired, status } = is;
   const settings = programs?.[ingressName];
   if (settings === undefined || status !== "active") return undefined;
-  return { deployment: deploymentName(is), running, desired, ...readSites(withHashes(settings), ports) };
-}
-
-/**
- * Substitutes a well-formed dummy for each redacted password hash, so that a viewer sees no false validation
- * error.
- */
-function withHashes(settings: Json): Json {
-  const hash = `$2b$05$${".".repeat(53)}`;
-  return JSON.parse(JSON.stringify(settings).replaceAll(`:${withheld}`, () => `:${hash}`));
+  return { deployment: deploymentName(is), running, desired, ...readSites(settings, ports) };
 }
 
 export interface NameRow extends Blocked {

@@ -83,15 +83,3 @@ export const outdatedRunsName = "muster-outdated-runs";
 export function isApplyRecord(key: { readonly name: string }): boolean {
   return isReleaseHistory(key) || key.name === outdatedRunsName;
 }
-
-/** Returns a history's content for viewers: without the earlier states, and without unkeyed hashes of specs. */
-export function withoutEarlierStates(content: string, keyed: (templateHash: unknown) => unknown): string {
-  try {
-    return JSON.stringify(JSON.parse(content), (field, value: unknown) => {
-      if (field === "before" || field === "source") return undefined;
-      return field === "templateHash" ? keyed(value) : value;
-    });
-  } catch {
-    return "";
-  }
-}

@@ -5,6 +5,7 @@
 import { parseIpv4 } from "../network/ipv4-range.ts";
 import { ok, refused, type Outcome } from "../outcome.ts";
 import type { Json } from "../deployment/programs.ts";
+import { withheld } from "../permissions/redaction.ts";
 import { withoutHashes } from "../permissions/password-hash.ts";
 
 /** Cores import this file, and are compiled without the types of a runtime. The function is pure. */
@@ -257,6 +258,8 @@ const bcryptCostMax = 10;
 const shaRoundsMax = 50_000;
 
 function hashFault(hash: string): string | undefined {
+  // A redacted hash counts as a restriction. The agent stores no spec that has one.
+  if (hash.startsWith(withheld)) return undefined;
   const [, cost] = /^\$2[aby]\$(0[4-9]|[1-3]\d)\$[./A-Za-z\d]{53}$/.exec(hash) ?? [];
   const [sha, kind, rounds = "5000", sum = ""] =
     /^\$([56])\$(?:rounds=([1-9]\d{3,8})\$)?[./A-Za-z\d]{1,16}\$([./A-Za-z\d]+)$/.exec(hash) ?? [];

@@ -6,7 +6,7 @@ import type { DeploymentName } from "../ids.ts";
 import { anySelects, systemNamespace } from "./namespace-pattern.ts";
 
 /** Sorted by privilege. Each role includes the permissions of the previous one. */
-export const roles = ["viewer", "editor", "operator"] as const;
+export const roles = ["viewer", "deployer", "editor", "operator"] as const;
 export type Role = (typeof roles)[number];
 
 /** The values of the field `api`. `namespace` and `read` each include `self`, and `fleet` includes all. */
@@ -35,14 +35,15 @@ export interface Caller {
 export const rootCaller: Caller = { name: "root", role: "operator" };
 
 /**
- * The permission that a request needs. `look`: read. `change`: write within a namespace. `enter`: access a
- * container. `reveal`: read a value's content. `operate`: manage nodes or the whole fleet.
+ * The permission that a request needs. `look`: read. `deploy`: declare or roll back. `change`: any other write within
+ * a namespace. `enter`: access a container. `reveal`: read a value's content. `operate`: manage nodes or the fleet.
  */
-const needs = ["look", "change", "enter", "reveal", "operate"] as const;
+const needs = ["look", "deploy", "change", "enter", "reveal", "operate"] as const;
 export type Need = (typeof needs)[number];
 
 export const leastRole: Readonly<Record<Need, Role>> = {
   look: "viewer",
+  deploy: "deployer",
   change: "editor",
   enter: "editor",
   reveal: "editor",
@@ -51,6 +52,11 @@ export const leastRole: Readonly<Record<Need, Role>> = {
 
 export function hasRole({ role }: Caller, least: Role): boolean {
   return roles.indexOf(role) >= roles.indexOf(least);
+}
+
+/** A deployer chooses the code that runs, so each rule that protects against editors must count it too. */
+export function countsAsEditor({ role }: Pick<Caller, "role">): boolean {
+  return role === "deployer" || role === "editor";
 }
 
 export function hasNamespace({ namespaces }: Caller, namespace: string): boolean {

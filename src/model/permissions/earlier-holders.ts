@@ -6,17 +6,17 @@ import type { Problem } from "../problems/problem.ts";
 import { formatDocument, type DocumentView } from "../storage/document.ts";
 import type { DeploymentView } from "../views.ts";
 import { additionsOf, additionsOfDocument, hostsOf, withPendingUse, type Additions } from "./additions.ts";
-import { hasRoleIn, systemNamespace, type Caller } from "./caller.ts";
+import { countsAsEditor, hasRoleIn, systemNamespace, type Caller } from "./caller.ts";
 import { specProblem, viewProblem } from "./confinement.ts";
 import { formatOverlap, newOverlapsWith, overlapsOf, podApiNames, type Overlap } from "./overlaps.ts";
 
-/** Returns the name of an editor of the namespace: a user, a token, or a program with `api: namespace`. */
+/** Returns the name of an editor or deployer of the namespace: a user, a token, or a program with `api: namespace`. */
 export function editorOf(
   namespace: string,
   grants: readonly Caller[],
   specs: readonly DeploymentSpec[] = [],
 ): string | undefined {
-  const grant = grants.find((one) => one.role === "editor" && hasRoleIn(one, "editor", namespace));
+  const grant = grants.find((one) => countsAsEditor(one) && hasRoleIn(one, "deployer", namespace));
   const program = specs.find((one) => one.namespace === namespace && one.template.api === "namespace");
   return grant?.name ?? (program && deploymentName(program));
 }

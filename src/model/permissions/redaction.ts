@@ -1,6 +1,6 @@
 /** Redaction for viewers: hides the parts of a spec that may contain passwords. */
 import type { Probe, ProbeAction, Probes, Hook } from "../container/probe.ts";
-import { withoutHashes } from "./password-hash.ts";
+import { passwordHashes } from "./password-hash.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 import { withRemoteOptions } from "../storage/remote-volume.ts";
 
@@ -12,12 +12,20 @@ export const withheld = "muster-withheld";
 /** Replaces the name of a deployment that the caller may not see. */
 export const otherDeployment = "a deployment of another namespace";
 
-export function withheldSpec(spec: DeploymentSpec): DeploymentSpec {
-  const template = withPrivateTexts(spec.template, () => withheld);
+const hide: Change = () => withheld;
+
+/** Applies `change` to the private texts, and `changeHash` to the matches of `hashes` in `programs` and `labels`. */
+export function withheldSpec(
+  spec: DeploymentSpec,
+  change = hide,
+  changeHash = hide,
+  hashes?: RegExp,
+): DeploymentSpec {
+  const template = withPrivateTexts(spec.template, change);
   return {
     ...spec,
-    ...(spec.programs === undefined ? {} : { programs: withheldHashes(spec.programs) }),
-    template: { ...template, labels: withheldHashes(template.labels) },
+    ...(spec.programs === undefined ? {} : { programs: withheldHashes(spec.programs, changeHash, hashes) }),
+    template: { ...template, labels: withheldHashes(template.labels, changeHash, hashes) },
   };
 }
 
@@ -25,15 +33,14 @@ export function withheldSpec(spec: DeploymentSpec): DeploymentSpec {
  * Redacts password hashes in `programs` and `labels`, where basic authentication for proxies is configured.
  * Everything else in those fields is public.
  */
-export function withheldHashes<Plain>(value: Plain): Plain {
-  const shown: Plain = JSON.parse(withoutHashes(JSON.stringify(value), withheld));
-  return shown;
+export function withheldHashes<Plain>(value: Plain, change = hide, hashes = passwordHashes): Plain {
+  return JSON.parse(JSON.stringify(value).replace(hashes, change));
 }
 
 export function hasWithheld({ template, programs = {} }: DeploymentSpec): boolean {
   let isFound = JSON.stringify([programs, template.labels]).includes(withheld);
   withPrivateTexts(template, (text) => {
-    isFound ||= text === withheld;
+    isFound ||= text.startsWith(withheld);
     return text;
   });
   return isFound;
@@ -98,12 +105,9 @@ function mapHookTexts<Action extends Hook | ProbeAction>(hook: Action, change: C
   return { ...hook, path: `/${change(hook.path.slice(1))}`, headers: mapValues(hook.headers, change) };
 }
 
-/**
- * Applies `change` to each argument and removes duplicates, so that a redacted command does not reveal its
- * number of arguments.
- */
+/** A viewer gets one placeholder, so that a redacted command does not reveal its number of arguments. */
 function mapArguments(args: readonly string[], change: Change): readonly string[] {
-  return [...new Set(args.map(change))];
+  return (change === hide ? args.slice(0, 1) : args).map(change);
 }
 
 function mapValues(values: Readonly<Record<string, string>>, change: Change): Record<string, string> {

@@ -95,7 +95,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "PUT",
     path: "/v1/deployments/:namespace/:name",
-    needs: "change",
+    needs: "deploy",
     summary: "Create or update a deployment",
     takes: specBody,
     headers: [idempotent, createOnly, basis, pinsHeader, orderHeader, sharers, protocolHeader],
@@ -122,7 +122,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/deployments/:namespace/:name/sealed",
-    needs: "change",
+    needs: "deploy",
     summary:
       "Return the spec as a PUT would store it, with secret files encrypted and omitted contents taken from the current spec. Changes nothing",
     takes: specBody,
@@ -137,7 +137,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/deployments/:namespace/:name/dry-run",
-    needs: "change",
+    needs: "deploy",
     summary: "Check a spec's permissions, agent versions, published ports and placement. Changes nothing",
     takes: specBody,
     headers: [sharers],
@@ -233,7 +233,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/deployments/:namespace/:name/rollout",
-    needs: "change",
+    needs: "deploy",
     summary: "Roll back to an earlier version, pause or resume an update, or replace one replica",
     takes: body(rolloutSchema),
     headers: [idempotent],
@@ -249,7 +249,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/deployments/:namespace/:name/rollout/dry-run",
-    needs: "change",
+    needs: "deploy",
     summary: "Check the permissions and published ports of a rollback. Changes nothing",
     takes: body(rollbackSchema),
     response: json("empty"),
@@ -271,7 +271,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "PUT",
     path: "/v1/deployments/:namespace/:name/scale",
-    needs: "change",
+    needs: "deploy",
     summary: "Change the number of replicas",
     takes: body(scaleSchema),
     headers: [idempotent],
@@ -381,7 +381,7 @@ function assertNotRedacted(spec: DeploymentSpec): void {
   if (!hasWithheld(spec)) return;
   throw new ProblemError({
     code: "invalid-spec",
-    message: `${deploymentName(spec)} has ${withheld} in place of values, because the spec was read with the viewer role, or printed without its secrets; nothing was changed`,
+    message: `${deploymentName(spec)} has ${withheld} in place of values, because the spec was read with the viewer role or the deployer role, or printed without its secrets; nothing was changed`,
     next: "fill in the values, or read the spec again as an editor; muster manifest --seal includes secrets encrypted",
   });
 }

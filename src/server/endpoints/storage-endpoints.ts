@@ -66,7 +66,7 @@ export const storageEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/images/ports",
-    needs: "change",
+    needs: "deploy",
     summary:
       "Get an image's exposed ports and VOLUME paths, from its registry if it is not on this node. Pulls no layers",
     takes: query(summaryQuery),
@@ -95,7 +95,7 @@ export const storageEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/images/tags",
-    needs: "change",
+    needs: "deploy",
     summary: "Resolve tags to digests at their registries, within two seconds. Pulls nothing",
     takes: body(tagsSchema),
     response: json("tags"),

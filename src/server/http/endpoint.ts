@@ -25,6 +25,7 @@ import {
   type ApiServer,
 } from "./requests.ts";
 import { apiFor } from "../permissions/restricted-api.ts";
+import { unmaskedBody } from "../permissions/masks.ts";
 import { authorize } from "../permissions/programs.ts";
 import { redacted } from "../permissions/redact.ts";
 import { bytesResponse, eventsResponse, linesResponse } from "./streams.ts";
@@ -42,9 +43,9 @@ export interface RequestInput<Kind extends string, Given> {
   readonly body?: GenericSchema | string;
   /**
    * Reads and validates the input. `withdrawn` aborts when the caller's access is revoked, which cancels an
-   * upload that is still in progress.
+   * upload that is still in progress. `seal` decrypts a deployer's masks.
    */
-  read(request: Request, withdrawn?: AbortSignal): Promise<Given> | Given;
+  read(request: Request, withdrawn?: AbortSignal, seal?: NodeApi["seal"]): Promise<Given> | Given;
 }
 
 /** A request without input. Any query parameter is rejected. */
@@ -61,7 +62,12 @@ export function query<T>(schema: Checked<T>): RequestInput<"query", T> {
 }
 
 export function body<T>(schema: Checked<T>, rules?: BodyRules): RequestInput<"body", T> {
-  return { kind: "body", body: schema, read: (request) => jsonOfBody(request, schema, rules) };
+  return {
+    kind: "body",
+    body: schema,
+    read: (request, _, seal) =>
+      jsonOfBody(request, schema, rules, seal && ((json) => unmaskedBody(seal, json, schema))),
+  };
 }
 
 const archiveType = "application/x-tar";
@@ -302,7 +308,11 @@ export function endpoint<
     async serve(parts, request, server) {
       const caller = authorize(parts.caller, description, request.params, parts.api);
       const { withdrawn } = parts.witness;
-      const given = await takes.read(request, withdrawn);
+      const given = await takes.read(
+        request,
+        withdrawn,
+        caller.role === "deployer" ? parts.api.seal : undefined,
+      );
       // Check again, because access may have been revoked while the body was arriving.
       withdrawn?.throwIfAborted();
       const abort = isLong ? abortWith(request, server) : new AbortController();
@@ -331,8 +341,7 @@ export function endpoint<
         onStale: () => markStale(request),
         isGivenUp: () => isClientGone(request),
       };
-      const redact = <T>(value: T): T =>
-        redacted(caller, value, request.params["namespace"], parts.api.keyedHash);
+      const redact = <T>(value: T): T => redacted(caller, value, request.params["namespace"], parts.api);
       // An endpoint that needs the `reveal` permission returns stored content exactly, so its response is not
       // redacted.
       const redactResponse = description.needs === "reveal" ? <T>(value: T): T => value : redact;

@@ -61,9 +61,10 @@ export async function jsonOfBody<T extends v.GenericSchema>(
   request: Request,
   schema: T,
   rules: BodyRules = {},
+  prepare = (json: string): string => json,
 ): Promise<v.InferOutput<T>> {
   assertNoQuery(request);
-  return checkedJson(schema, await bodyOf(request, rules.bytesMax ?? bodyBytesMax), rules);
+  return checkedJson(schema, prepare(await bodyOf(request, rules.bytesMax ?? bodyBytesMax)), rules);
 }
 
 async function bodyOf(request: Request, bytesMax: number): Promise<string> {

@@ -8,6 +8,7 @@ import type { Problem } from "../../model/problems/problem.ts";
 import { isBounding } from "../../model/quota/quota.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import { withCallerErrors } from "./caller-errors.ts";
+import { refuseBeyondDeploying, withPlainHashes } from "./deployer.ts";
 import { requirePermission } from "./forbidden-errors.ts";
 import { listForCaller } from "./namespace-filters.ts";
 import { refuseOperatorHolder } from "./operator-volumes.ts";
@@ -21,8 +22,13 @@ export function deploymentsFor(node: NodeApi, caller: Caller): DeploymentsApi {
   const written = <T extends object>(pending: Promise<Outcome<T, Problem>>) =>
     withCallerErrors(caller, pending);
   /** Runs a request unless it concerns the replicated volume of an operator-only deployment. */
-  const guarded = <T extends object>(key: DeploymentKey, request: () => Promise<Outcome<T, Problem>>) =>
-    written(refuseOperatorHolder(api, key).then(request));
+  const guarded = async <T extends object>(
+    key: DeploymentKey,
+    request: () => Promise<Outcome<T, Problem>>,
+  ) => {
+    if (caller.role === "deployer") refuseBeyondDeploying(caller, await api.inspect(key));
+    return written(refuseOperatorHolder(api, key).then(request));
+  };
   /** Image digests could choose other code for a verifier whose spec stays the same. */
   const confinedFor = <T extends VersionOptions>(key: DeploymentKey, options: T): T => ({
     ...options,
@@ -30,8 +36,9 @@ export function deploymentsFor(node: NodeApi, caller: Caller): DeploymentsApi {
     ...(check.verifierProblem(key) && { pins: [] }),
   });
   return {
-    async declare(spec, options) {
+    async declare(spec, given) {
       const recheck = await check.declaration(spec);
+      const options = caller.role === "deployer" ? await withPlainHashes(node, caller, spec, given) : given;
       return recheck(await written(api.declare(spec, confinedFor(spec, options))), options);
     },
     async dryRun(spec) {
@@ -82,7 +89,7 @@ export function deploymentsFor(node: NodeApi, caller: Caller): DeploymentsApi {
     keepCopy: (key, request, options) =>
       guarded(key, () => api.keepCopy(key, request, { ...options, ...confined })),
     async tags(references, loginsOf) {
-      if (loginsOf !== undefined) requirePermission(caller, "change", loginsOf.namespace);
+      if (loginsOf !== undefined) requirePermission(caller, "deploy", loginsOf.namespace);
       return api.tags(references, loginsOf);
     },
     async list(namespace, options) {

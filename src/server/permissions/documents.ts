@@ -1,20 +1,22 @@
 /** Wraps the API for documents for a caller who is not an operator. */
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
-import { withoutEarlierStates } from "../../model/deployment/release.ts";
+import { isReleaseHistory, outdatedRunsName } from "../../model/deployment/release.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { isAllowed, type Caller } from "../../model/permissions/caller.ts";
 import { viewProblem } from "../../model/permissions/confinement.ts";
 import { documentChangeProblem } from "../../model/permissions/document-changes.ts";
 import { valueOf, type Problem } from "../../model/problems/problem.ts";
-import type { Document, DocumentKey } from "../../model/storage/document.ts";
+import type { Document, DocumentKey, DocumentSpec } from "../../model/storage/document.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import { operatorsOnly } from "./caller-errors.ts";
 import { requirePermission } from "./forbidden-errors.ts";
+import { hashMapper, mapHistory } from "./masks.ts";
 import { listForCaller } from "./namespace-filters.ts";
 import { redacted } from "./redact.ts";
 
 export function documentsFor(node: NodeApi, caller: Caller): NodeApi["documents"] {
-  const { documents: api, deployments, keyedHash } = node;
+  const { documents: api, deployments } = node;
+  const isDeployer = caller.role === "deployer";
   const checked = async <T>(
     key: DocumentKey,
     alias: string | undefined,
@@ -38,16 +40,28 @@ export function documentsFor(node: NodeApi, caller: Caller): NodeApi["documents"
     async get(key, options) {
       const found = await api.get(key, options);
       if (!found.ok || isAllowed(caller, "reveal", key.namespace)) return found;
-      // `authorize` admits a viewer only for a release history.
+      // `authorize` admits a viewer only for a release history, and a deployer also for the markers that `apply` reads.
       if (found.value.secret === true) requirePermission(caller, "reveal", key.namespace);
-      const shown = <T>(value: T): T => redacted(caller, value, key.namespace, keyedHash);
-      const keyed = (templateHash: unknown): unknown => shown({ templateHash }).templateHash;
-      return ok({ ...shown(found.value), content: withoutEarlierStates(found.value.content, keyed) });
+      const document = found.value;
+      const content = isReleaseHistory(key)
+        ? mapHistory("mask", node, document, isAllowed(caller, "deploy", key.namespace))
+        : key.name === outdatedRunsName
+          ? hashMapper("mask", node, key.namespace)(document.content)
+          : document.content;
+      return ok({ ...redacted(caller, document, key.namespace, node), content });
     },
-    put: (spec, options) =>
-      checked(spec, spec.alias, async (current) => {
+    put: (given, conditions) =>
+      checked(given, given.alias, async (current) => {
+        const { namespace, name } = given;
+        // `authorize` admits a deployer only for a release history, which needs no flags.
+        const spec: DocumentSpec = isDeployer
+          ? { namespace, name, content: mapHistory("unmask", node, given) }
+          : given;
+        const ifMatch = isDeployer
+          ? hashMapper("unmask", node, namespace)(conditions.ifMatch)
+          : conditions.ifMatch;
         const { alias } = spec;
-        const written = await api.put({ ...spec, byEditor: true }, options);
+        const written = await api.put({ ...spec, byEditor: true }, { ...conditions, ifMatch });
         if (!written.ok || alias === undefined || alias === current?.alias) return written;
         // An operator may have taken the name meanwhile (recheck.ts).
         const problem = documentChangeProblem(await deployments.list(spec.namespace), spec, undefined, alias);

@@ -7,6 +7,7 @@ import { formatCaller } from "../../model/permissions/access.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import type { Advice } from "../../model/problems/advice.ts";
 import {
+  countsAsEditor,
   hasNamespace,
   hasRole,
   isAllowed,
@@ -21,22 +22,28 @@ import { isSelfOnly } from "../../model/permissions/program.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { isPattern } from "../../model/permissions/namespace-pattern.ts";
 
-const rules: Readonly<Record<Need, string>> = {
-  look: "viewing requires the viewer role",
-  change: "a change requires the editor role",
-  enter: "container access (exec, attach, port-forward, cp) requires the editor role",
-  reveal: "reading a value requires the editor role",
-  operate: "this request affects machines or the whole fleet, which requires the operator role",
+const actions: Readonly<Record<Need, string>> = {
+  look: "viewing",
+  deploy: "deploying",
+  change: "this change",
+  enter: "container access (exec, attach, port-forward, cp)",
+  reveal: "reading a value",
+  operate: "this request affects machines or the whole fleet, which",
 };
 
 /** Throws `forbidden` unless the caller has the required role and, if `namespace` is given, access to it. */
-export function requirePermission(caller: Caller, need: Need, namespace?: string): void {
+export function requirePermission(
+  caller: Caller,
+  need: Need,
+  namespace?: string,
+  action = actions[need],
+): void {
   if (isAllowed(caller, need, namespace)) return;
   const least = leastRole[need];
   const hasRequiredRole = hasRole(caller, least);
   const lacking = namespace === undefined || hasNamespace(caller, namespace) ? [] : [namespace];
   if (caller.program !== undefined) throw new ProblemError(programRefusal(caller, need, namespace));
-  if (namespace === systemNamespace && least === "editor" && caller.namespaces === undefined)
+  if (namespace === systemNamespace && countsAsEditor({ role: least }) && caller.namespaces === undefined)
     throw new ProblemError(
       refusalFor(caller, {
         code: "forbidden",
@@ -45,9 +52,9 @@ export function requirePermission(caller: Caller, need: Need, namespace?: string
     );
   const role = hasRequiredRole ? caller.role : least;
   const grant = suggestedGrant(caller, role, lacking);
-  const message = `${formatCaller(caller)}, and ${hasRequiredRole ? `has no access to the namespace ${lacking.join()}` : rules[need]}`;
+  const message = `${formatCaller(caller)}, and ${hasRequiredRole ? `has no access to the namespace ${lacking.join()}` : `${action} requires the ${least} role`}`;
   // An editor of the system namespace could control every add-on, so never suggest that grant.
-  if (role === "editor" && lacking.includes(systemNamespace))
+  if (countsAsEditor({ role }) && lacking.includes(systemNamespace))
     throw new ProblemError({
       code: "forbidden",
       message,

@@ -33,12 +33,13 @@ afterEach(async () => {
 
 describe("a verifier of an operator-only deployment", () => {
   test.each([
-    ["-n sso", "sso", "muster"],
-    ["-n ss*", "sso", "other"],
-    ["-A", "sso", "muster"],
-    ["-n muster --token --expires 1d", "muster", "sso"],
-  ])("and an editor with %s exclude each other in %s, but not in %s", async (scope, shared, free) => {
-    const grant = () => node.muster(`access add ann --role editor ${scope}`);
+    ["editor -n sso", "sso", "muster"],
+    ["editor -n ss*", "sso", "other"],
+    ["editor -A", "sso", "muster"],
+    ["editor -n muster --token --expires 1d", "muster", "sso"],
+    ["deployer -A", "sso", "muster"],
+  ])("and the role %s exclude each other in %s, but not in %s", async (scope, shared, free) => {
+    const grant = () => node.muster(`access add ann --role ${scope}`);
     expect(await grant()).toMatchObject(accepted);
     expect(await admin(`${shared}/gate`)).toMatchObject(forges("ann"));
     expect(await active()).toEqual([]);

@@ -9,7 +9,7 @@ import { namespaceOf } from "../../model/ingress/owners.ts";
 import { verifiersOf } from "../../model/ingress/verifiers.ts";
 import { covers } from "../../model/permissions/access.ts";
 import { additionsOf, fallbackOf, withPendingUse } from "../../model/permissions/additions.ts";
-import type { Caller } from "../../model/permissions/caller.ts";
+import { countsAsEditor, type Caller } from "../../model/permissions/caller.ts";
 import { specProblem } from "../../model/permissions/confinement.ts";
 import { earlierHolderProblem, editorOf } from "../../model/permissions/earlier-holders.ts";
 import { exposedBy } from "../../model/permissions/overlaps.ts";
@@ -50,8 +50,8 @@ export async function checkOperatorRollback(api: NodeApi, key: DeploymentKey, to
 
 /** Checks only the namespaces that an editor gains, so that a token can always be replaced and a grant narrowed. */
 export async function checkGrant(api: NodeApi, grant: Caller): Promise<void> {
-  const held = (await grantsOf(api)).filter(({ name, role }) => name === grant.name && role === "editor");
-  if (grant.role !== "editor" || held.some((one) => covers(one, grant))) return;
+  const held = (await grantsOf(api)).filter((one) => one.name === grant.name && countsAsEditor(one));
+  if (!countsAsEditor(grant) || held.some((one) => covers(one, { ...grant, role: one.role }))) return;
   await refuseNewEditor(api, (namespace) => editorOf(namespace, editorOf(namespace, held) ? [] : [grant]));
 }
 
@@ -117,9 +117,7 @@ async function checkHolders(api: NodeApi, wanted: DeploymentSpec, found: Found, 
     const documents = hasEditor(namespace) ? await api.documents.list(namespace) : [];
     const problem = earlierHolderProblem(spec, owned, { views, documents }, hasEditor);
     if (problem !== undefined) throw new ProblemError(problem);
-    return (
-      grants.some(({ role }) => role === "editor") || specs.some((one) => one.template.api === "namespace")
-    );
+    return grants.some(countsAsEditor) || specs.some((one) => one.template.api === "namespace");
   };
   if (!(await refuseHolders(wanted, false))) return noRecheck;
   return recheckOf(api.deployments, wanted, found, (now) =>

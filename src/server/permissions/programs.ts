@@ -6,17 +6,17 @@ import type { WatchApi } from "../../api/watch.ts";
 import { ingressProgram } from "../../model/ingress/site.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { formatCaller } from "../../model/permissions/access.ts";
-import { hasRole, type Caller } from "../../model/permissions/caller.ts";
+import { hasRole, type Caller, type Need } from "../../model/permissions/caller.ts";
 import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
 import { publicStatusKey } from "../../model/storage/store.ts";
 import type { WatchLine } from "../../model/watch/stream.ts";
 import type { ObservedRoute } from "../http/request-observer.ts";
 import { programRefusal, requirePermission } from "./forbidden-errors.ts";
-import { isReleaseHistory } from "../../model/deployment/release.ts";
+import { isReleaseHistory, outdatedRunsName } from "../../model/deployment/release.ts";
 
 const ofDeployment = "/v1/deployments/:namespace/:name";
 const readValue = "GET /v1/stores/:namespace/:name/values/:key";
-const readDocument = "GET /v1/documents/:namespace/:name";
+const ofDocument = "/v1/documents/:namespace/:name";
 const ownChanges = [`POST ${ofDeployment}/restart`, `PUT ${ofDeployment}/scale`];
 /**
  * The HTTP routes that a program with `api: self` may call. Their responses are filtered or reveal nothing
@@ -44,7 +44,7 @@ export function authorize(
 ): Caller {
   // A deployment that names a document as its certificate shares that document with the ingress.
   const isIngressRead =
-    caller.program?.deployment === ingressProgram && `${route.method} ${route.path}` === readDocument;
+    caller.program?.deployment === ingressProgram && `${route.method} ${route.path}` === `GET ${ofDocument}`;
   if (isIngressRead && namespace && name && api.watch.isCertificate({ namespace, name }))
     return { ...caller, role: "editor", namespaces: [namespace] };
   if (isOwn(caller, { namespace, name }) && isForOwner(route))
@@ -52,10 +52,17 @@ export function authorize(
   if (isSelfOnly(caller) && !openToSelf.includes(route.path))
     throw new ProblemError(programRefusal(caller, route.needs, namespace));
   const isStatusRead = key === publicStatusKey && `${route.method} ${route.path}` === readValue;
-  const isHistoryRead =
-    isReleaseHistory({ name: name ?? "" }) && `${route.method} ${route.path}` === readDocument;
-  requirePermission(caller, isStatusRead || isHistoryRead ? "look" : route.needs, namespace);
+  requirePermission(caller, isStatusRead ? "look" : needOf(route, name), namespace);
   return caller;
+}
+
+/** `apply` writes the release history, and must see the markers of incomplete or replaced data. */
+function needOf({ method, path, needs }: ObservedRoute, name = ""): Need {
+  if (path !== ofDocument || method === "DELETE") return needs;
+  if (isReleaseHistory({ name })) return method === "GET" ? "look" : "deploy";
+  return method === "GET" && (name === outdatedRunsName || name.startsWith("muster-unfinished-"))
+    ? "deploy"
+    : needs;
 }
 
 function isForOwner({ method, path, needs }: ObservedRoute): boolean {

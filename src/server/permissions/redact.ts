@@ -16,6 +16,8 @@ import { withheld, withheldHashes, withheldSpec } from "../../model/permissions/
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { isMap } from "../../model/is-map.ts";
 import { redactQuotaUsers } from "../../format/quota.ts";
+import type { NodeApi } from "../../node/node-api.ts";
+import { hashMapper, mapSpec } from "./masks.ts";
 
 /** Fields that may hold a password or the names of a volume's files, wherever they occur. */
 const privateFields = ["command", "entrypoint", "args", "env", "headers", "content", "differingFiles"];
@@ -25,33 +27,37 @@ const userMaps = ["labels", "programs"];
 const hashFields = ["templateHash", "heldHash", "servedHash", "specTag", "etag"];
 /** A history's hashes. Each covers all earlier causes, and would verify nothing if it were keyed. */
 const chainFields = ["hash", "previousHash", "head"];
-/** The hash in a field of `hashFields`, without the numbers that a conversion or a restart adds to it. */
-const hashPattern = /(?<!\+\d*)[\da-f]{12,64}(?![\da-f])/g;
 /** The digests of a Kubernetes pod's annotations and variables, in the JSON of a spec or of its labels. */
 const podDigestPattern = /(?<="kubernetes\.metadata":"|"env-)[\da-f]{12}(?=")/g;
 
-type Hash = (text: string) => string;
+type Keys = Pick<NodeApi, "keyedHash"> & Partial<Pick<NodeApi, "seal">>;
 
 interface Reader {
   readonly caller: Caller;
-  readonly keyedHash: Hash;
-  readonly namespace: string | undefined;
+  readonly keys: Keys;
+  readonly keyed: ReturnType<typeof hashMapper>;
   /** Whether the caller is an editor of the namespace that the data belongs to. */
   readonly seesPasswords: boolean;
 }
 
 /**
  * Returns `value` without the parts that the caller may not read. `namespace` is the namespace in the
- * request's URL path. Without `keyedHash`, hashes become empty.
+ * request's URL path. Without `keys`, hashes become empty.
  */
-export function redacted<T>(caller: Caller, value: T, namespace?: string, keyedHash: Hash = () => ""): T {
+export function redacted<T>(
+  caller: Caller,
+  value: T,
+  namespace?: string,
+  keys: Keys = { keyedHash: () => "" },
+): T {
   if (hasRole(caller, "operator")) return value;
   // The shape stays the same: only strings are replaced, and optional fields removed.
-  return redactedValue(readerOf({ caller, keyedHash }, namespace), value) as T;
+  return redactedValue(readerOf({ caller, keys }, namespace), value) as T;
 }
 
-function readerOf({ caller, keyedHash }: Pick<Reader, "caller" | "keyedHash">, namespace?: string): Reader {
-  return { caller, keyedHash, namespace, seesPasswords: hasRoleIn(caller, "editor", namespace) };
+function readerOf({ caller, keys }: Pick<Reader, "caller" | "keys">, namespace?: string): Reader {
+  const keyed = hashMapper("mask", keys, namespace);
+  return { caller, keys, keyed, seesPasswords: hasRoleIn(caller, "editor", namespace) };
 }
 
 function redactedValue(outer: Reader, value: unknown): unknown {
@@ -75,7 +81,10 @@ function redactedValue(outer: Reader, value: unknown): unknown {
  * exception is `declined.cause`, Muster's explanation of why a config version failed to roll out.
  */
 function redactedSpec(reader: Reader, spec: DeploymentSpec): DeploymentSpec {
-  const shown = reader.seesPasswords ? spec : withKeyedHashes(reader, withheldSpec(spec), podDigestPattern);
+  const { seal } = reader.keys;
+  const hidden = () =>
+    seal && reader.caller.role === "deployer" ? mapSpec("mask", seal, spec) : withheldSpec(spec);
+  const shown = reader.seesPasswords ? spec : reader.keyed(hidden(), podDigestPattern);
   const configs = shown.template.configs?.map(({ declined, ...copy }) =>
     declined === undefined
       ? copy
@@ -88,22 +97,15 @@ function redactedField(reader: Reader, field: string, value: unknown): unknown {
   // A job run's output is not redacted: it is part of the logs, which viewers may read.
   if (field === "output" || value === undefined) return value;
   if (userMaps.includes(field))
-    return reader.seesPasswords ? value : withKeyedHashes(reader, withheldHashes(value), podDigestPattern);
+    return reader.seesPasswords ? value : reader.keyed(withheldHashes(value), podDigestPattern);
   if (privateFields.includes(field)) return reader.seesPasswords ? value : withheldValue(field, value);
-  if (hashFields.includes(field))
-    return reader.seesPasswords ? value : withKeyedHashes(reader, value, hashPattern);
+  if (hashFields.includes(field)) return reader.seesPasswords ? value : reader.keyed(value);
   // The NATS add-on exports events for `events --verify --file`.
   if (chainFields.includes(field))
     return reader.seesPasswords || reader.caller.program?.deployment.startsWith(`${systemNamespace}/`)
       ? value
       : undefined;
   return redactedValue(reader, value);
-}
-
-/** The result depends on the namespace, so that a guess that is deployed in another namespace does not match. */
-function withKeyedHashes<T>({ keyedHash, namespace }: Reader, value: T, pattern: RegExp): T {
-  const keyed = (hash: string): string => keyedHash(`${namespace} ${hash}`).slice(0, hash.length);
-  return JSON.parse(JSON.stringify(value).replaceAll(pattern, keyed));
 }
 
 /**

@@ -27,7 +27,9 @@ const node = await createMemoryNode({ images: ["shop-app", "bank-app"] });
 const root = userAt(node, rootCaller);
 const users = [
   ...roles.map((role) => userAt(node, { name: `any-${role}`, role })),
-  ...(["viewer", "editor"] as const).map((role) => userAt(node, { name: role, role, namespaces: ["shop"] })),
+  ...(["viewer", "deployer", "editor"] as const).map((role) =>
+    userAt(node, { name: role, role, namespaces: ["shop"] }),
+  ),
 ];
 /**
  * Two programs per scope: a request targets the own deployment of one, and a neighbouring deployment for the
@@ -255,16 +257,19 @@ test.each(endpoints.map((one): [string, Endpoint] => [routeOf(one), one]))("%s",
     const { caller } = user;
     const own = await ask(user, "shop");
     const isAllowed = hasRole(caller, row.least);
-    expect(own.status, `${caller.name}: ${own.text}`).toBe(isAllowed ? roots.status : 403);
+    // The sample has a document, so a deployer passes the route's check and fails the next one.
+    if (caller.role === "deployer" && row.least === "deployer" && route.includes("…"))
+      expect(own.text).toContain("changing a Kubernetes workload requires the editor role");
+    else expect(own.status, `${caller.name}: ${own.text}`).toBe(isAllowed ? roots.status : 403);
     if (!isAllowed)
       expect(JSON.parse(own.text).problem).toMatchObject({
         code: "forbidden",
         helps: [{ kind: "grant-access", name: caller.name, role: row.least }],
       });
-    if (caller.role === "viewer") expect(own.text).not.toContain(password);
-    if (caller.name === "any-editor" && isAllowed && row.namespaces.includes("own")) {
+    if (!hasRole(caller, "editor")) expect(own.text).not.toContain(password);
+    if (["any-deployer", "any-editor"].includes(caller.name) && isAllowed && row.namespaces.includes("own")) {
       const system = await ask(user, "muster");
-      expect(system.status === 403, system.text).toBe(row.least === "editor");
+      expect(system.status === 403, system.text).toBe(row.least !== "viewer");
     }
     if (caller.namespaces === undefined || !isAllowed) continue;
 
@@ -313,6 +318,7 @@ function failingIn(namespace: string): readonly DeploymentSpec[] {
 
 test.each([
   ["a viewer", "any-viewer", "faulty"],
+  ["a deployer", "any-deployer", "faulty"],
   ["an editor of all namespaces, in the namespace muster", "any-editor", "muster"],
 ])("no route shows a probe's output or a failed command to %s", async (_, name, namespace) => {
   const markers = new RegExp(`${password}|FATAL`);

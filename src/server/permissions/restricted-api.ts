@@ -83,6 +83,7 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
         replica === caller.program ? api.gauges.report(replica, gauges) : refuse(),
     },
     keyedHash: refuse,
+    seal: { seal: refuse, open: refuse, isSealedFor: refuse },
     deployments,
     containers: containersFor(api, caller),
     fleet: fleetFor(api.fleet, caller),

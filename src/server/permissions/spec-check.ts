@@ -24,6 +24,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { sourceProblem } from "../../node/containers/chosen-container.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import { undoTargetOf } from "../../node/requests/admission/admission.ts";
+import { refuseBeyondDeploying } from "./deployer.ts";
 import { refusalFor, requirePermission } from "./forbidden-errors.ts";
 import { refuseHolderChange } from "./operator-volumes.ts";
 import { noRecheck, recheckOf, type Recheck } from "./recheck.ts";
@@ -41,6 +42,7 @@ export class SpecCheck {
 
   async declaration(spec: DeploymentSpec): Promise<Recheck> {
     const found = await this.#api.deployments.inspect(spec);
+    refuseBeyondDeploying(this.#caller, found, spec);
     // Without the active spec, everything counts as added.
     const before = found.ok && found.value.status === "active" ? found.value.spec : undefined;
     // The cohort refuses such a spec, and names the host access.
@@ -127,7 +129,7 @@ export class SpecCheck {
         !isAllowed(this.#caller, need, namespaceOf(name)) &&
         !held.some((one) => one.name === name && one.need === need),
     );
-    if (added !== undefined) requirePermission(this.#caller, "change", namespaceOf(added.name));
+    if (added !== undefined) requirePermission(this.#caller, "deploy", namespaceOf(added.name));
   }
 
   /** The ingress gives a host to one namespace, but a new ingress does not know which claim came first. */
@@ -223,7 +225,7 @@ function referencesOf(spec: DeploymentSpec): readonly { readonly name: string; r
     const parts = constraintParts(constraint);
     if (parts?.name !== "runs" || parts.value === undefined) return [];
     const isAntiAffinity = on.includes(constraint) && !parts.isWanted;
-    return [{ name: parts.value, need: isAntiAffinity ? "change" : "look" } as const];
+    return [{ name: parts.value, need: isAntiAffinity ? "deploy" : "look" } as const];
   });
   return [...Object.keys(after).map((name) => ({ name, need: "look" }) as const), ...placedBy];
 }

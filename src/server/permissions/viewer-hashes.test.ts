@@ -140,9 +140,9 @@ test("a viewer's hashes agree between responses and machines, and differ between
     expect.objectContaining({ is: expect.objectContaining({ templateHash }) }),
   );
   const view = await root.client.inspect(web);
-  const keyedHash = node.world.node(2).agent?.keyedHash;
+  const other = node.world.node(2).agent;
   const shownIn = (namespace: string) =>
-    redacted(viewer.caller, { ...view, namespace }, undefined, keyedHash).templateHash;
+    redacted(viewer.caller, { ...view, namespace }, undefined, other).templateHash;
   expect([shownIn("shop"), shownIn("blog")].map((one) => one === templateHash)).toEqual([true, false]);
 });
 
@@ -187,7 +187,7 @@ test("among programs with the viewer role, only those of the namespace muster ge
   expect([hashFor("muster/nats"), hashFor("shop/page")]).toEqual([event.hash, undefined]);
 });
 
-test("plan tells a viewer that it requires the editor role", async () => {
+test("plan tells a viewer that it requires the deployer role", async () => {
   const { code, errors } = await viewer.muster("-n shop plan -f -", manifests("hunter2"));
-  expect([code, errors]).toEqual([1, expect.stringContaining("requires the editor role")]);
+  expect([code, errors]).toEqual([1, expect.stringContaining("requires the deployer role")]);
 });

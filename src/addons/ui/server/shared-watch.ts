@@ -133,7 +133,7 @@ class WatchSession {
         if (permissionsOf(self) !== (permissions ??= permissionsOf(self))) return;
         this.#user = {
           ...self,
-          mayChange: !isReadOnly && self.role !== "viewer",
+          mayChange: !isReadOnly && (self.role === "editor" || self.role === "operator"),
           mayDrain: !isReadOnly && self.role === "operator" && namespace === undefined,
           seesAll: (namespace ?? self.namespaces) === undefined,
           aims: commandPrefixesOf(withTarget),

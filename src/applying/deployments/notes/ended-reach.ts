@@ -2,7 +2,7 @@
 import { isUpgraded } from "../../../client/earlier-release.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { FileMessage } from "../../../kubernetes/files/file-object.ts";
-import { hasSecrets } from "../../../model/container/secret-file.ts";
+import { comparable } from "../moved-tags.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { keptReachOf } from "../../../model/network/kept-reach.ts";
 import { shortList } from "../../../model/short-list.ts";
@@ -25,8 +25,9 @@ export async function endedReachMessages(
     if (view === undefined || spec.template.networkMode !== undefined || spec.template.reach?.length)
       continue;
     if ((view.spec.template.reach ?? view.spec.template.networkMode) !== undefined) continue;
-    const { template } = hasSecrets(spec.template) ? await client.sealed(spec) : spec;
-    if (!keptReachOf(view).includes(templateHashOf(template))) ended.push(spec);
+    const { template } = await comparable(client, spec, view.spec);
+    if (![templateHashOf(view.spec.template), ...keptReachOf(view)].includes(templateHashOf(template)))
+      ended.push(spec);
   }
   if (ended.length === 0 || !(await isUpgraded(client))) return [];
   const lines = ended.map(deploymentName).map((name) => {

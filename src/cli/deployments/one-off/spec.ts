@@ -2,6 +2,7 @@
  * Builds the spec for `run --rm` and `run --from`. With `--from`, the flags override the manifest of the
  * source deployment.
  */
+import { requireRole } from "../../../applying/deployments/permission-check.ts";
 import { imageAsWritten } from "../../../model/images/own-image.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -74,6 +75,7 @@ async function specFromDeployment(
   signal: AbortSignal,
 ): Promise<OneOffRun> {
   const { key, replica } = replicaTarget(line.from, line.namespace);
+  await requireRole(client, "editor", "a one-off run");
   const view = await line.edited(await client.inspect(key));
   const { missing } = view.spec.template;
   if (missing !== undefined && view.spec.replicas === 0)

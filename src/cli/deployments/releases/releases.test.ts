@@ -240,7 +240,7 @@ test("a viewer reads the history without earlier states, and cannot undo", async
     { ...second, changes: [{ name: "ConfigMap.app", action: "change", fields: [] }] },
   ]);
   expect((await viewer.client.documents.get(historyKey))?.content).not.toContain("private");
-  expect((await viewer.muster(undo)).errors).toContain("requires the editor role");
+  expect((await viewer.muster(undo)).errors).toContain("requires the deployer role");
   await viewer.close();
 });
 

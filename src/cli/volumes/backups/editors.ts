@@ -6,6 +6,7 @@ import { viewProblem } from "../../../model/permissions/confinement.ts";
 import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
 import { deploymentsOf } from "../../../model/storage/volumes.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
+import { countsAsEditor } from "../../../model/permissions/caller.ts";
 import { anySelects } from "../../../model/permissions/namespace-pattern.ts";
 
 interface Side {
@@ -26,7 +27,7 @@ export async function checkEditors(
   if ((isDeclared && !isOperatorOnly(source)) || isOperatorOnly(target)) return;
   const { namespace } = target.data;
   const editors = (await client.access()).access
-    .filter(({ role, namespaces }) => role === "editor" && anySelects(namespaces, namespace))
+    .filter((one) => countsAsEditor(one) && anySelects(one.namespaces, namespace))
     .map(({ name }) => name);
   if (editors.length === 0) return;
   const [from, into] = [formatData(source.data), formatData(target.data)];

@@ -72,7 +72,7 @@ test("editors clone concurrently from a namespace that has only data", async () 
   await ci.run("volume clone --all seed pr-1 --replace");
   await expectRows("pr-1", "first");
   expect(await ci.exitsWith(1, "volume clone --all shop pr-4")).toContain("no access to the namespace shop");
-  expect(await commandsOf(viewer).exitsWith(1, "volume clone --all seed pr-4")).toContain("role viewer");
+  expect(await commandsOf(viewer).exitsWith(1, "volume clone --all seed pr-4")).toContain("viewer role");
 });
 
 test("volumes of one service stay together when the source's node takes no more data", async () => {

@@ -1,4 +1,5 @@
 /** `muster volume clone --all`: copies all data of a namespace into another namespace. */
+import { requireRole } from "../../../applying/deployments/permission-check.ts";
 import {
   readMarker,
   refuseUnfinishedDeletions,
@@ -137,13 +138,7 @@ async function prepare(
   options: Options,
 ): Promise<Clone> {
   const { client, context } = invocation;
-  const { role, caller } = await client.self();
-  if (role === "viewer")
-    throw new CommandFailure({
-      code: "forbidden",
-      message: `a clone requires the editor role in both namespaces, and ${caller} has the role viewer`,
-      next: "ask an operator",
-    });
+  const { role } = await requireRole(client, "editor", "a clone");
   if (!options.fromBackups) await awaitFilled(invocation, source);
   const [from, into] = await Promise.all([readNamespace(client, source), readNamespace(client, target)]);
   const catalog = options.fromBackups

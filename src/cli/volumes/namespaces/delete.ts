@@ -1,4 +1,5 @@
 /** `muster delete --all --volumes`: removes a namespace's deployments with all their data. */
+import { requireRole } from "../../../applying/deployments/permission-check.ts";
 import {
   dataOf,
   findElsewhere,
@@ -133,12 +134,9 @@ async function refuseForbidden(
   namespace: string,
   items: readonly Item[],
 ): Promise<void> {
-  const { role, caller } = await client.self();
-  const reason =
-    role === "viewer"
-      ? `${caller} has the role viewer`
-      : items.find(({ editorProblem }) => role !== "operator" && editorProblem !== undefined)?.editorProblem
-          ?.message;
+  const { role } = await requireRole(client, "editor", "deleting a namespace");
+  const reason = items.find(({ editorProblem }) => role !== "operator" && editorProblem)?.editorProblem
+    ?.message;
   if (reason !== undefined)
     throw new ProblemError({
       code: "forbidden",

@@ -26,10 +26,11 @@ import {
   type Grant,
   type GrantRequest,
 } from "../../../model/permissions/access.ts";
-import type { Caller } from "../../../model/permissions/caller.ts";
+import { countsAsEditor, type Caller } from "../../../model/permissions/caller.ts";
 import { isExpired, tokenBytes, tokenPrefix, withoutTokens } from "../../../model/permissions/token.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
+import { behindProblem } from "../../../model/fleet/protocol.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "../directory/fleet-record.ts";
@@ -93,14 +94,13 @@ export class Access implements AccessApi {
   }
 
   /**
-   * Returns true if some user is an editor of `namespace`, or of any namespace if the argument is omitted.
+   * Returns true if some user is an editor or deployer of `namespace`, or of any namespace if it is omitted.
    * Unlike `current`, this method uses the grants on disk even before they are synchronized with the fleet,
    * because replicas start before that synchronization.
    */
   hasEditor(namespace?: string): boolean {
     return this.#grants.some(
-      ({ role, namespaces }) =>
-        role === "editor" && (namespace === undefined || anySelects(namespaces, namespace)),
+      (one) => countsAsEditor(one) && (namespace === undefined || anySelects(one.namespaces, namespace)),
     );
   }
 
@@ -149,6 +149,9 @@ export class Access implements AccessApi {
     const wanted = { name, ...right };
     const fault = nameProblem(name) ?? permissionProblem(wanted) ?? this.#record.unsettled();
     if (fault !== undefined) return refused(fault);
+    // An agent with protocol 6 would reject the whole record, and so miss later revocations.
+    const behind = role === "deployer" ? this.#ports.discovery.behind(7) : [];
+    if (behind.length > 0) return refused(behindProblem(behind));
     await this.#record.read();
     await this.#compact();
     await checkClient(options);

@@ -196,7 +196,9 @@ function confirmationOf(change: Exclude<Change, Undo>): Line {
 /** Returns the key hints, most useful first, because the last ones are dropped on a narrow screen. */
 function hintsOf(state: State, hasMore: boolean): readonly string[] {
   const { page, logs, find, fleet, manifest } = state;
-  const actions = fleet.self.role === "viewer" ? [] : ["r restart", "u undo", "s shell", "+- scale"];
+  const actions = ["viewer", "deployer"].includes(fleet.self.role)
+    ? []
+    : ["r restart", "u undo", "s shell", "+- scale"];
   const scrolling = hasMore ? ["↓ more"] : [];
   if (page === "keys" || page === "machines" || page === "entrance") return ["esc back", ...scrolling];
   if (logs !== undefined) {

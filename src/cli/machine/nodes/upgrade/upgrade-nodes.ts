@@ -1,4 +1,5 @@
 /** The implementation of `muster node upgrade`. */
+import { requireRole } from "../../../../applying/deployments/permission-check.ts";
 import { CommandFailure } from "../../../../client/failures.ts";
 import { refuseOutdatedFleet } from "../../../../client/queries/outdated-fleet.ts";
 import { withoutControlChars } from "../../../../model/sanitize.ts";
@@ -32,13 +33,7 @@ export async function upgradeNodes(
   const hosts = words.map(parseDestination);
   await using source = await openSource(flags.binary, flags.package, context);
   const client = connect(flags, context);
-  const { caller, role } = await client.self();
-  if (role !== "operator")
-    throw new CommandFailure({
-      code: "forbidden",
-      message: `an upgrade needs the operator role, but ${caller} has the ${role} role; nothing was changed`,
-      next: "ask an operator to upgrade the machines",
-    });
+  await requireRole(client, "operator", "an upgrade");
   await refuseOutdatedFleet(client);
   const { interrupted } = context.console;
   const isQuiet = flags.json === true;
