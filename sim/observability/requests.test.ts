@@ -116,6 +116,9 @@ test("a service whose requests all fail is down within 40 s, and can still be ap
   const ps = await muster("ps");
   expect(ps.out).toEndWith(" about 100% of requests fail\n");
   expect(ps.errors).toContain("is down: web has failing requests");
+  // The failures may be older than so young an update.
+  expect(dashboardRow(lines).problems[0]?.next).toBe("muster logs default/web shows its output");
+  await serve(30, 100);
   expect(dashboardRow(lines).problems[0]?.next).toEndWith(
     "is the cause, run muster rollout undo web -n default --to 1",
   );

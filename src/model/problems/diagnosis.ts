@@ -78,8 +78,8 @@ const restartsCountedMax = 10;
  * during the wait, so no missed run would alert the user.
  */
 const scheduleWaitMs = 15 * 60_000;
-/** How long after an update a rollback is suggested for failing requests. */
-const recentUpdateMs = 24 * 3_600_000;
+/** The age of an update whose rollback is suggested for failing requests. A younger one may be the fix. */
+const undoAgeMs = { min: 60_000, max: 24 * 3_600_000 };
 
 type Diagnosed = Omit<WatchedDeployment, "images" | "labels">;
 
@@ -242,8 +242,14 @@ function requestProblems(view: Diagnosed, nowMs: number): readonly DeploymentPro
   const deployment = deploymentName(view);
   const helps: Help[] = [{ kind: "read-logs", deployment }];
   const back = rollout?.former.findLast(({ outcome }) => outcome === "ran");
-  const isRecent = rollout?.failure === undefined && nowMs - (rollout?.declaredMs ?? 0) < recentUpdateMs;
-  if (isRecent && back !== undefined && !back.hasNewerData && !back.hasOtherData)
+  const ageMs = rollout?.status === "done" && !rollout.failure ? nowMs - rollout.declaredMs : 0;
+  if (
+    ageMs > undoAgeMs.min &&
+    ageMs < undoAgeMs.max &&
+    back !== undefined &&
+    !back.hasNewerData &&
+    !back.hasOtherData
+  )
     helps.push({ kind: "undo", deployment, version: back.version });
   return [problem({ kind: "requests-failing", percent }, "attention", ...helps)];
 }
