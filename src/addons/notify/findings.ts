@@ -125,15 +125,9 @@ export function findingsOf(
     found.set(storeSubjectPrefix + storeName(store), storeFinding(store));
   for (const ended of state.endedBackups) {
     const [name, { what, next }] = [storeName(ended.addOn), formatEndedBackups(ended)];
-    found.set(`${storeSubjectPrefix}${name} backups`, {
-      about: "store",
-      name,
-      state: "unwell",
-      marks: [`${backgroundMark}ended`],
-      isIncident: false,
-      headline: what,
-      details: [`next: ${next}`],
-    });
+    const problem = { marks: [`${backgroundMark}ended`], headline: what, details: [`next: ${next}`] };
+    const finding = { ...noProblem, ...problem, about: "store", name, state: "unwell" } as const;
+    found.set(`${storeSubjectPrefix}${name} backups`, finding);
   }
   return found;
 }

@@ -112,21 +112,17 @@ export async function notify(running: RunContext, settings: Settings): Promise<v
   let lastSaved = JSON.stringify(saved);
   let lastPoll = state.stores;
   let isRefused = false;
+  const serialize = (): string => JSON.stringify({ ledger: notifier?.ledger, outbox });
   async function saveState(): Promise<void> {
-    if (notifier === undefined) return;
-    const text = JSON.stringify({ ledger: notifier.ledger, outbox } satisfies SavedState);
     // The poll of the stores has woken this store too, so a read costs little.
-    if (text === lastSaved && lastPoll === state.stores) return;
+    if (notifier === undefined || (serialize() === lastSaved && lastPoll === state.stores)) return;
     lastPoll = state.stores;
     try {
-      // The store may have been unreadable at the start, or a previous replica may have written to it since.
-      const value = await client.stores.get(self, key);
-      const stored = value && Buffer.from(value.bytes).toString();
-      if (stored !== undefined && stored !== lastSaved) {
-        lastSaved = stored;
-        return notifier.merge((JSON.parse(stored) as Required<SavedState>).ledger);
-      }
-      if (text !== stored) await client.stores.put(self, key, text);
+      // The store may have been unreadable at the start, or another replica may have written to it since.
+      const stored = await readState(running, false);
+      if (stored?.ledger !== undefined && JSON.stringify(stored) !== lastSaved) notifier.merge(stored.ledger);
+      const text = serialize();
+      if (text !== JSON.stringify(stored)) await client.stores.put(self, key, text);
       if (isRefused) log("the store is writable again");
       [lastSaved, isRefused] = [text, false];
     } catch (error) {
@@ -177,19 +173,20 @@ function idOf({ service, url }: Receiver): string {
  * may have no leader yet: this replica may be the replacement for one on a dead node, where the store's
  * leader also ran.
  */
-async function loadState({ client, self, log, signal }: RunContext): Promise<SavedState | undefined> {
-  for (let tries = 1; ; tries += 1) {
-    try {
-      const value = await client.stores.get(self, key, { stale: true });
-      return value && (JSON.parse(Buffer.from(value.bytes).toString()) as SavedState);
-    } catch (error) {
-      if (tries < 3 && !signal.aborted) await sleep(1_000);
-      else {
-        log(`cannot read the store, so all current problems are reported again: ${errorMessage(error)}`);
-        return { outbox: { letters: [], dropped: {} } };
-      }
-    }
-  }
+async function loadState(running: RunContext, tries = 3): Promise<SavedState | undefined> {
+  return readState(running, true).catch((error: unknown) => {
+    if (tries > 1 && !running.signal.aborted) return sleep(1_000).then(() => loadState(running, tries - 1));
+    running.log(`cannot read the store, so all current problems are reported again: ${errorMessage(error)}`);
+    return { outbox: { letters: [], dropped: {} } };
+  });
+}
+
+/** A value that is no JSON counts as absent, so that the next save replaces it. */
+async function readState({ client, self }: RunContext, stale: boolean): Promise<SavedState | undefined> {
+  const value = await client.stores.get(self, key, { stale });
+  return (
+    value && (new Response(value.bytes).json().catch(() => undefined) as Promise<SavedState | undefined>)
+  );
 }
 
 /**

@@ -75,12 +75,8 @@ export function postOf({ service, url: address, token }: Receiver, message: Mess
       // ntfy expects JSON at the server's root, with the topic in the body.
       const cut = path.lastIndexOf("/") + 1;
       url.pathname = path.slice(0, cut);
-      return post({
-        topic: path.slice(cut),
-        title,
-        message: text,
-        priority: severity === "down" ? 5 : isBad ? 4 : 3,
-      });
+      const priority = severity === "down" ? 5 : isBad ? 4 : 3;
+      return post({ topic: path.slice(cut), title, message: text, priority });
     }
     case "gotify":
       url.pathname = path.endsWith("/message") ? path : `${path}/message`;
