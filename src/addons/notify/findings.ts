@@ -226,7 +226,9 @@ const incidents = ["run-failed", "run-missed", "version-failed", "requests-faili
 
 function deploymentFinding(rated: RatedDeployment): Finding {
   const { name: deployment, problems: all, health } = rated;
-  const problems = all.filter((one) => !(one.kind === "paused" && one.needs === "attention"));
+  const problems = all
+    .filter((one) => !(one.kind === "paused" && one.needs === "attention"))
+    .filter((one) => !(one.kind === "version-failed" && isStoppedService(rated)));
   const serious = problems.filter(
     (one) => one.needs !== "time" && !(one.kind === "restarted" && one.restarts < restartsReportedMin),
   );

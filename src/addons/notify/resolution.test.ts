@@ -138,17 +138,16 @@ test("requests that failed during a reported outage are no new alert", () => {
   expect([...after(20, failing("web")), ...after(60, healthy("web"))]).toMatchObject([{ severity: "ok" }]);
 });
 
-test("each failed release is reported within 6 s, despite flap damping", () => {
+test("each failed release is reported within 6 s despite flap damping, and a stop resolves the alert", () => {
   const { after } = start();
-  for (let version = 2; version < 8; version += 1) {
+  function failed(version: number, replicas = [ready]): WatchLine {
     const failure = { version, templateHash: "other", cause: "exited with 1" };
-    const rollout = { status: "done", former: [], failure } as unknown as NonNullable<
-      WatchedDeployment["rollout"]
-    >;
-    expect(texts(after(6, line(watched("web", [ready], { rollout }))))).toEqual([
-      expect.stringContaining(`version ${version} failed`),
-    ]);
+    const rollout = { status: "done", former: [], failure };
+    return line(watched("web", replicas, { rollout } as unknown as WatchedDeployment));
   }
+  for (const version of [2, 3, 4, 5])
+    expect(texts(after(6, failed(version)))).toEqual([expect.stringContaining(`version ${version} failed`)]);
+  expect(texts(after(300, failed(5, [])))).toEqual(["shop/web was stopped"]);
 });
 
 const changes = fc.oneof(
