@@ -222,8 +222,10 @@ function drainingOf(state: CohortState): readonly ReplicaEndpoint[] {
 
 function endpointOf({ id, replica, node, network }: PromiseRecord, { spec }: CohortState): ReplicaEndpoint {
   const endpoint = network === undefined ? { replica, node } : { replica, node, network };
-  if (spec.programs === undefined) return endpoint;
-  // The instance name consists of the lineage that awarded the promise and the promise's number in that
-  // lineage.
-  return { ...endpoint, instance: id.slice(id.lastIndexOf(".") + 1).replace("/", "-") };
+  return spec.programs === undefined ? endpoint : { ...endpoint, instance: instanceOf(id) };
+}
+
+/** Returns a promise's name in routes: the lineage that awarded the promise, and its number in that lineage. */
+export function instanceOf(id: PromiseRecord["id"]): string {
+  return id.slice(id.lastIndexOf(".") + 1).replace("/", "-");
 }

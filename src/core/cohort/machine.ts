@@ -207,6 +207,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       case "load-answer":
         return this.#leader?.load.recordResponse(input.node, input.containers);
       case "traffic":
+        if (this.#state !== undefined) this.#leader?.trials.traffic.record(this.#state, input.report, now);
         return this.#leader?.traffic.record(input.report, now);
       case "standby-answer":
         return this.#leader?.standby.handleResponse(input, now);

@@ -97,10 +97,11 @@ export class ReplicaController implements Controller {
       return;
     }
     const kept = reinstatement.advance(step);
-    const { observations } = this.#parts.trials;
-    const trial = this.#trial.check(step.state, observations, step.now);
+    const { observations, traffic } = this.#parts.trials;
+    let trial = this.#trial.check(step.state, observations, step.now);
+    if (traffic.verdict.isHeld === true) trial = { ...trial, isOver: false, isProven: false };
     this.#deadline = earlier(this.#deadline, trial.dueAt);
-    this.#deadline = earlier(this.#deadline, watchVersion(step, observations));
+    this.#deadline = earlier(this.#deadline, watchVersion(step, observations, traffic.verdict));
     const { spec, rollout } = step.state;
     const about = { replicas: spec.replicas, keepsData: usesData(spec.template) };
     const pace = {

@@ -1,5 +1,6 @@
 /** Applies rollout entries (settle, pause, resume, fail and roll back) to the replicated state. */
 import { causeText, adviceCause } from "../../../model/causes/cause.ts";
+import { isCause } from "../../../model/causes/parse.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import type { Advised } from "../../../model/problems/advice.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -33,8 +34,10 @@ export function applyFailed(
   const failure = { version: rollout.version, templateHash, cause };
   const failed = formatVersion({ ...rollout, template: spec.template });
   if (protectsData === true || spec.update?.onFailure === "wait") {
-    draft.rollout = { ...rollout, failure };
-    const code = protectsData === true ? "version-kept" : "version-retried";
+    // Replicas whose requests fail are ready, so only a pause stops their update.
+    const isPaused = isCause(cause, "requests-failed");
+    draft.rollout = { ...rollout, failure, ...(isPaused && { isPaused }) };
+    const code = protectsData === true ? "version-kept" : isPaused ? "version-paused" : "version-retried";
     note(draft, { kind: "failed", cause: causeText(code, { version: failed, cause }) });
     return;
   }

@@ -9,8 +9,9 @@ import { isFullyProbed, trialMsOf } from "../../../model/deployment/trial.ts";
 import { isStopped } from "../../../model/deployment/replica-count.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
-import type { LeaderStep } from "../leader/leader-step.ts";
+import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
+import { TrafficTrial } from "../traffic/traffic-trial.ts";
 import { observationsOf, type Observation, type Observations } from "./observations.ts";
 import { slotsThatRan } from "./past-runs.ts";
 import { isUnreachable } from "./port-wait.ts";
@@ -21,6 +22,7 @@ import { isReturn, lastThatRan } from "./versions.ts";
 const exitReportMs = 350;
 
 export class TrialStatus {
+  readonly traffic = new TrafficTrial();
   readonly #trialMs: number;
   #observations: Observations = new Map();
   #fleet: LeaderStep["fleet"] | undefined;
@@ -37,7 +39,7 @@ export class TrialStatus {
   }
 
   deadline(): Instant | undefined {
-    return this.#deadline;
+    return earlier(this.#deadline, this.traffic.verdict.dueAt);
   }
 
   advance(step: LeaderStep): void {
@@ -45,6 +47,7 @@ export class TrialStatus {
     this.#deadline = undefined;
     this.#fleet = step.fleet;
     this.#observations = observationsOf(state, this.#observations, now);
+    this.traffic.advance(step, this.#observations);
     this.#isFirstProven ??=
       slotsThatRan(state.history, wallMs).size > 0 && !isUnreachable(state, this.#fleet);
     if (state.job !== undefined || !this.#isUnderWay(state) || isStopped(state.spec)) return;
@@ -97,7 +100,8 @@ export class TrialStatus {
 
   #endOf(state: CohortState, promise: PromiseRecord, observations: Observations): Instant {
     const seen = observations.get(promise.id);
-    return seen === undefined || !isRunning(promise) ? -Infinity : seen.since + this.#lengthOf(state, seen);
+    if (seen === undefined || !isRunning(promise)) return -Infinity;
+    return Math.max(seen.since + this.#lengthOf(state, seen), this.traffic.verdict.pendingUntil ?? -Infinity);
   }
 
   #lengthOf(state: CohortState, { since, firstSeenAt, hasEverRelapsed }: Observation): number {

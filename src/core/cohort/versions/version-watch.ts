@@ -1,7 +1,7 @@
 /**
  * Decides the outcome of a rollout. A version has settled when all its scheduled replicas have run for a
  * while. A version has failed when one of its replicas crash-loops, cannot start its command, or stays
- * unready for too long. With `onFailure: wait`, none of these counts before `readyWithin` has passed.
+ * unready for too long, or when its requests fail (traffic-trial.ts). With `onFailure: wait`, none of these counts before `readyWithin` has passed.
  *
  * An image that cannot be pulled or a lack of capacity is not a failure: nothing has changed yet, and the
  * update waits. A replica with `restart: never` does not fail its version either, because a rollback would
@@ -19,6 +19,7 @@ import { isAvailable, isServing, type PromiseRecord } from "../state.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { rollbackFlags } from "../log/entry-flags.ts";
 import { outdatedNodeNames } from "../fleet.ts";
+import type { TrafficVerdict } from "../traffic/traffic-trial.ts";
 import { failureActionOf } from "./return-checks.ts";
 import { outageLimitMs } from "./outage.ts";
 import type { Observations } from "./observations.ts";
@@ -28,7 +29,11 @@ import { isOutdated } from "./kept-versions.ts";
 import { crashLoopRestarts } from "../../../model/deployment/crash-loop.ts";
 
 /** Proposes the rollout's outcome once it is known, and returns the time of the next check. */
-export function watchVersion(step: LeaderStep, observations: Observations): Instant | undefined {
+export function watchVersion(
+  step: LeaderStep,
+  observations: Observations,
+  traffic: TrafficVerdict,
+): Instant | undefined {
   const { state, now, options } = step;
   if (state.rollout?.isUnderWay !== true || state.status !== "active") return undefined;
   const { templateHash, spec, rollout } = state;
@@ -37,7 +42,8 @@ export function watchVersion(step: LeaderStep, observations: Observations): Inst
   if (isNew && isStopped(spec) && state.job === undefined) return undefined;
   const fresh = servingOf(step).filter((promise) => promise.templateHash === templateHash);
   const failure = mayFail(state.rollout) ? failureOf(step, fresh, observations) : {};
-  if (failure.cause !== undefined) {
+  const cause = failure.cause ?? traffic.failure;
+  if (cause !== undefined) {
     const protectsData = spec.update?.onFailure === undefined && failureActionOf(state) === "wait";
     // An older release would roll back, so the failure stays unlogged until all nodes know the flag.
     const mustWait = protectsData && outdatedNodeNames(step.fleet, 7).length > 0;
@@ -45,13 +51,14 @@ export function watchVersion(step: LeaderStep, observations: Observations): Inst
       step.propose({
         kind: "failed",
         templateHash,
-        cause: failure.cause,
+        cause,
         ...(protectsData && { protectsData }),
         ...rollbackFlags(state, step.fleet),
       });
     return undefined;
   }
   if (rolledOutReplicas(step) === undefined || isUnreachable(state, step.fleet)) return failure.dueAt;
+  if (traffic.isHeld === true || (traffic.pendingUntil ?? now) > now) return failure.dueAt;
   // Probes end the trial sooner, but a crash within `trialMs` is still rolled back.
   const watchMs = Math.max(options.trialMs, spec.update?.watchMs ?? 0);
   const settledAt = Math.max(now, ...fresh.map(({ id }) => (observations.get(id)?.since ?? now) + watchMs));

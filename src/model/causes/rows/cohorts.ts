@@ -110,6 +110,8 @@ export const cohortRows = {
   "ready-timeout": "{replica} is not ready after {seconds:number} s[: {cause:cause}]",
   "outage-timeout":
     "{replica} is not ready after {seconds:number} s, and no other replica serves[: {cause:cause}]",
+  "requests-failed":
+    "{errors:number} of {requests:number} requests failed, against {oldErrors:number} of {oldRequests:number} in the previous version",
   // Awards and reports.
   "first-offer": {
     stored: "offered when the deployment was founded",
