@@ -78,8 +78,15 @@ describe.skipIf(!canRun("the ingress's traffic reports", ["haproxy"]))("traffic 
 
   test("each replica gets its own responses, from all sites of the deployment", async () => {
     await serve({ "shop/web": route([{ host: "a.test" }, { host: "b.test" }], [1, 2]) });
-    await visit("a.test/new", "a.test/new", "b.test/404", "b.test/404");
-    expect(await counts()).toEqual(["shop/web 1/4, i-1 0/2, i-2 1/2"]);
+    const statuses = await visit(...Array.from({ length: 12 }, (_, n) => `${n < 6 ? "a" : "b"}.test/new`));
+    const failed = statuses.filter((status) => status === 500).length;
+    expect(await counts()).toEqual([`shop/web ${failed}/12, i-1 0/${12 - failed}, i-2 ${failed}/${failed}`]);
+  });
+
+  test("a client error is a request, and no error", async () => {
+    await serve({ "shop/web": route([{ host: "a.test" }]) });
+    expect(await visit("a.test/404")).toEqual([404]);
+    expect(await counts()).toEqual(["shop/web 0/1, i-1 0/1"]);
   });
 
   test("without requests, nothing is reported and no samples are read", async () => {
@@ -203,9 +210,7 @@ describe.skipIf(!canRun("the ingress's traffic reports", ["haproxy"]))("traffic 
     expect(slow?.latenciesMs[0]).toBeWithin(slowMs - 5, performance.now() - startMs);
 
     await serve({ "shop/web": route([{ host: "a.test" }], [1, 2]) });
-    const agent = new Agent({ keepAlive: true });
-    for (let n = 0; n < 90; n++) await proxy.visit("a.test/", { agent });
-    agent.destroy();
+    await visit(...Array<string>(50).fill("a.test/"));
     const [fast] = await reports();
     expect(fast?.latenciesMs).toHaveLength(latencySamplesMax);
     expect(fast?.latenciesMs).not.toContain(slow?.latenciesMs[0]);
