@@ -20,6 +20,7 @@ describe.skipIf(!canRun("the ingress's traffic reports", ["haproxy"]))("traffic 
   const [port = 0] = freePorts(1);
   const servers: Server[] = [];
   const waiting: Socket[] = [];
+  const crashes: number[] = [];
   const slowMs = 60;
   let proxy: DrivenHaproxy;
   let wanted: DesiredState;
@@ -27,6 +28,7 @@ describe.skipIf(!canRun("the ingress's traffic reports", ["haproxy"]))("traffic 
   /** `/NNN` gets that status. Replica 2 fails `/new` with 500, and closes the connection at `/flaky`. */
   function respond(n: number, socket: Socket, path = ""): unknown {
     const send = (status: string) => socket.write(`HTTP/1.1 ${status} X\r\nContent-Length: 0\r\n\r\n`);
+    if (path === "crash") crashes.push(n);
     if (path === "crash" || (path === "flaky" && n === 2)) return socket.destroy();
     if (path === "wait") return waiting.push(socket);
     // The time that the proxy is to measure.
@@ -113,6 +115,14 @@ describe.skipIf(!canRun("the ingress's traffic reports", ["haproxy"]))("traffic 
     }
     agent.destroy();
     expect(await counts()).toEqual(["shop/web 2/4, i-1 2/4"]);
+  });
+
+  test("replicas that fail alike get their own parts of the unanswered requests", async () => {
+    await serve({ "shop/web": route([{ host: "a.test", backends: { web: 1 } }], [1, 2]) });
+    crashes.length = 0;
+    for (let n = 0; n < 8; n++) await proxy.visit("a.test/crash", { method: "POST" });
+    const [first, second] = [1, 2].map((n) => crashes.filter((one) => one === n).length);
+    expect(await counts()).toEqual([`shop/web 8/8, i-1 ${first}/${first}, i-2 ${second}/${second}`]);
   });
 
   test("a replica that refuses connections has the error, also as a backup server", async () => {

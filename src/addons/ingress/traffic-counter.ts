@@ -68,11 +68,13 @@ export class TrafficCounter {
     const servers = rows.filter((row) => row !== totals && row.name !== placeholderServer.name);
     const replicaErrors = sum(servers.map((row) => growth(row, "errors")));
     let proxyErrors = Math.max(0, growth(totals, "errors") - replicaErrors);
+    let failuresLeft = sum(servers.map((row) => growth(row, "failed", "unconnected")));
     for (const row of servers) {
-      // HAProxy also counts a reset WebSocket and some clients that leave. Unlike an unanswered request, neither
-      // gets a 5xx status from the proxy.
-      const unanswered = Math.min(growth(row, "failed", "unconnected"), proxyErrors);
-      proxyErrors -= unanswered;
+      // A server's failures include reset WebSockets, and HAProxy 3.4 counts a closed connection twice. The failures
+      // therefore only divide the proxy's 5xx responses among the servers.
+      const failures = growth(row, "failed", "unconnected");
+      const unanswered = failures && Math.round(failures * Math.min(1, proxyErrors / failuresLeft));
+      [proxyErrors, failuresLeft] = [proxyErrors - unanswered, failuresLeft - failures];
       const requests = growth(row, "valid", "interim") + unanswered;
       const errors = growth(row, "errors") + unanswered;
       const [key, instance = ""] = row.name.split("_");
