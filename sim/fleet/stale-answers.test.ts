@@ -383,7 +383,7 @@ test("a machine that has been dead for an hour fails a deletion and a clone unti
     ["near", first],
   ] as const) {
     await must(first, `apply -n old --wait -f ${fileOf("db", { ...db(node), name })}`);
-    await must(first, `delete old/${name} --wait`);
+    await must(first, `delete old/${name} --yes --wait`);
   }
   world.powerOff(last);
   await world.run(membershipDefaults.forgetAfterMs + 60_000);

@@ -74,7 +74,7 @@ describe.each([
     const apply = "apply -f - --application shop --prune";
     await muster(apply, data, user("first"));
     await write("first");
-    await muster("delete -f - --wait", data, user("first"));
+    await muster("delete --yes -f - --wait", data, user("first"));
     await muster(apply, data, user("second"));
     expect(await files("second")).toEqual(["rows"]);
     await muster(apply, user("web", {}, []));
@@ -177,7 +177,7 @@ always("a replicated claim from 0.3.0 keeps its data, and another workload is re
   await pod("db");
   await send(user("db"));
   expect(await files("db")).toEqual(["rows"]);
-  await muster("delete -f - --wait", replicated, user("db"));
+  await muster("delete --yes -f - --wait", replicated, user("db"));
   expect(await refusal(muster("apply -f -", replicated, user("new")))).toContain(
     "belongs to the workload db",
   );
@@ -222,7 +222,7 @@ test.each<[string, KubernetesObject, () => Promise<void>]>([
   ["muster delete", user("db"), () => muster("delete db --yes")],
   ["muster delete of a StatefulSet", set(claim(), 1), () => muster("delete db --yes")],
   ["muster delete --all", user("db"), () => muster("delete --all --yes")],
-  ["muster delete -f", user("db"), () => muster("delete -f -", user("db"))],
+  ["muster delete -f", user("db"), () => muster("delete --yes -f -", user("db"))],
   ["pruning", user("db"), () => muster(prune, claim())],
   ["an update by muster apply", user("db"), () => muster(prune, claim(), user("db", {}, []))],
   ["an update by kubectl", user("db"), () => send(user("db", {}, []))],
@@ -306,7 +306,7 @@ describe("data stays", () => {
     await send(first, claim("storageClassName: kept"), user("db"));
     await write("db");
     await (tool === "muster"
-      ? muster("delete -f -", kept)
+      ? muster("delete --yes -f -", kept)
       : send("StorageClass/kept", kept, "StorageClass/kept"));
     await send("Deployment/db", `${pvc}/data`);
     expect([await claimNames(), (await volumes()).length]).toEqual([[], 1]);
@@ -464,7 +464,7 @@ describe("data stays", () => {
     await using _ = await startFleet();
     await send(claim(), user("db"));
     await write("db");
-    await muster("delete -f - --wait", claim(), user("db"));
+    await muster("delete --yes -f - --wait", claim(), user("db"));
     await send(claim(), ...(isUsed ? [user("db"), "Deployment/db"] : []), `${pvc}/data`);
     expect([await claimNames(), (await volumes()).length]).toEqual([[], isUsed ? 0 : 1]);
   });

@@ -205,7 +205,7 @@ test("a filled claim replaces no earlier data of the pod", async () => {
   await using _ = await startFleet();
   await send(set(1));
   await (await pod("db")).write("old");
-  await muster("delete -f - --wait", set(1), first);
+  await muster("delete --yes -f - --wait", set(1), first);
   await send(first, filler());
   await finish();
   await send("Job/fill", set(1));
@@ -221,7 +221,7 @@ test("a StatefulSet is refused if its filled claim is pruned", async () => {
   await muster(apply, first, filler());
   await finish();
   expect(await refusal(muster(apply, set(1)))).toContain("apply that claim too");
-  await muster("delete -f - --wait", first, filler());
+  await muster("delete --yes -f - --wait", first, filler());
   expect(await refusal(send(set(1)))).toContain("apply that claim too");
   await muster(`${apply} --wait`, first, set(1));
   expect(await files("db")).toEqual(["rows"]);
@@ -256,7 +256,7 @@ describe("while the pod's data is in the shared volume", () => {
     await using _ = await startFleet();
     await lend(first);
     expect(await refusal(muster(apply, set(0)))).toContain("statefulset/db waits");
-    expect(await refusal(muster("delete -f -", first))).toContain("statefulset/db waits");
+    expect(await refusal(muster("delete --yes -f -", first))).toContain("statefulset/db waits");
     await muster(`${apply} --wait`, set(1), first);
     await muster(apply, set(1));
     expect(await files("db")).toEqual(["old", "rows"]);
@@ -265,7 +265,7 @@ describe("while the pod's data is in the shared volume", () => {
   test("the claim can be removed together with its StatefulSet", async () => {
     await using _ = await startFleet();
     await lend(first);
-    await muster("delete -f - --wait", set(0), first, filler());
+    await muster("delete --yes -f - --wait", set(0), first, filler());
     await muster(`${apply} --wait`, set(1), first);
     expect(await files("db")).toEqual(["old", "rows"]);
   });

@@ -190,7 +190,7 @@ describe.skipIf(isSkipped)(subject, () => {
   });
 
   test("deleting the objects with muster and applying them again keeps the data", async () => {
-    await command(binaryPath, `delete -f ${pathOf("all.yaml")} --wait`);
+    await command(binaryPath, `delete -f ${pathOf("all.yaml")} --yes --wait`);
     const objects = namespaceObjects(fleet.directory, 2).filter(({ kind }) => kind !== "NetworkPolicy");
     await command(binaryPath, `apply -f ${await write("all.yaml", objects)}`);
     await expectData([...withData, "manual"]);
