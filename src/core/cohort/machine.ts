@@ -181,7 +181,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     if (this.#leader !== undefined && this.#fleet !== undefined) {
       const step = this.#stepOf(now, this.#leader);
       if (input.kind === "report" && input.inquiry === undefined) this.#leader.advanceReports(step);
-      else this.#leader.advance(step);
+      else if (input.kind !== "traffic" || this.#leader.trials.traffic.needsAdvance)
+        this.#leader.advance(step);
     }
     this.#retire(now);
     return this.#effects;

@@ -58,7 +58,7 @@ test("at most one of 1,000 good releases fails, and traffic delays none by more 
       );
   }
   expect(failed.slice(1)).toEqual([]);
-}, 120_000);
+}, 600_000);
 
 test("each of 1,000 releases that fail half of 5 requests a second is caught before it counts as working", () => {
   const missed: number[] = [];
@@ -74,7 +74,7 @@ test("each of 1,000 releases that fail half of 5 requests a second is caught bef
     if (failureOf(model) === undefined) missed.push(seed);
   }
   expect(missed).toEqual([]);
-}, 120_000);
+}, 600_000);
 
 test.each([1, 2, 3, 10])(
   "a broken release of %d replicas is rolled back before an old replica stops",

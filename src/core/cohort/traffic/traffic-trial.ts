@@ -9,7 +9,7 @@ import type { Instant } from "../../machine.ts";
 import { instanceOf } from "../endpoints.ts";
 import { outdatedNodeNames } from "../fleet.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
-import { isAvailable, type CohortState } from "../state.ts";
+import { isAvailable, type CohortState, type PromiseRecord } from "../state.ts";
 import type { Observations } from "../versions/observations.ts";
 import { mayFail } from "../versions/versions.ts";
 import { fails, freshOf, passes, type Sample } from "./comparison.ts";
@@ -42,6 +42,8 @@ const intervalsMax = { before: 30, during: 300 };
 
 export class TrafficTrial {
   verdict: TrafficVerdict = {};
+  /** Outside an update, one report in each interval is worth a reconciliation, however many machines report. */
+  needsAdvance = false;
   #intervals: Interval[] = [];
   /** The version of each instance. An update keeps those that have stopped, whose last reports come later. */
   readonly #versions = new Map<string, string>();
@@ -49,17 +51,23 @@ export class TrafficTrial {
 
   record(state: CohortState, report: TrafficReport, now: Instant): void {
     const isUpdating = state.rollout?.isUnderWay === true;
-    if (!isUpdating) this.#versions.clear();
-    for (const { id, templateHash } of state.promises.values())
-      this.#versions.set(instanceOf(id), templateHash);
     let interval = this.#intervals.at(-1);
+    this.needsAdvance = isUpdating;
     if (interval === undefined || now >= interval.at + trafficReportMs) {
-      const isAlone = !state.promises
-        .values()
-        .some((one) => isAvailable(one) && one.templateHash !== state.templateHash);
-      interval = { at: now, isAlone, requests: 0, byVersion: new Map() };
+      const isOld = (one: PromiseRecord): boolean =>
+        isAvailable(one) && one.templateHash !== state.templateHash;
+      interval = {
+        at: now,
+        isAlone: !state.promises.values().some(isOld),
+        requests: 0,
+        byVersion: new Map(),
+      };
       this.#intervals = [...this.#intervals, interval].slice(-intervalsMax[isUpdating ? "during" : "before"]);
+      this.needsAdvance = true;
+      if (!isUpdating) this.#versions.clear();
     }
+    if (this.needsAdvance)
+      for (const one of state.promises.values()) this.#versions.set(instanceOf(one.id), one.templateHash);
     interval.requests += report.requests;
     for (const counts of report.replicas) {
       const version = this.#versions.get(counts.instance);
