@@ -95,7 +95,7 @@ test("a rejected request gives the reason and changes nothing", async () => {
     "add ../ann --role viewer -A": "the name of an account has",
     [`add ${"a".repeat(33)} --role viewer -A`]: "1 to 32",
     "add ann": "--role",
-    "add ann --role admin": "viewer, editor, operator",
+    "add ann --role admin": "viewer, deployer, editor, operator",
     "add ann --role operator -n shop": "cannot be limited to namespaces",
     "add ann --role editor -n shop blog": "too many arguments",
     "add ann --role editor -n shop,blog": "is not a name",
