@@ -1,5 +1,5 @@
 /** Formats a deployment's problems and suggested fixes. The diagnosis itself is in src/model/problems/diagnosis.ts. */
-import { findCause, parseCause, parseField } from "../model/causes/parse.ts";
+import { findCause, isCause, parseCause, parseField } from "../model/causes/parse.ts";
 import type { Advice } from "../model/problems/advice.ts";
 import { unreachable } from "../model/assert.ts";
 import type { DeploymentName } from "../model/ids.ts";
@@ -43,13 +43,16 @@ type Key = Pick<DeploymentView, "namespace" | "name">;
  */
 export type SuggestedFix =
   | Help
-  | { readonly kind: "raise-memory" }
+  | { readonly kind: "raise-memory" | "read-past-logs" }
   | { readonly kind: "fix-dependency"; readonly name: string }
   | { readonly kind: "inspect-volume"; readonly volume: string };
 
 /** Returns the problem's suggested fixes, made more specific where its message or cause allows. */
 export function hintsOf(problem: DeploymentProblem): readonly SuggestedFix[] {
   if (problem.kind === "version-failed") {
+    // No container has failed, so neither the events nor `logs --previous` have the reason.
+    if (isCause(problem.cause, "requests-failed"))
+      return problem.helps.map((help) => (help.kind === "read-events" ? { kind: "read-past-logs" } : help));
     const name = findCause(problem.cause, "dependency-failed", "dependency-rolled-back")?.fields.name;
     return problem.helps.map((help) =>
       help.kind === "apply-again" && name !== undefined ? { kind: "fix-dependency", name } : help,
@@ -410,6 +413,8 @@ export function formatHelp(key: Key, help: SuggestedFix): string {
       return `muster inspect ${key.namespace}/${volumePrefix}${help.volume} shows the state of the volume`;
     case "raise-memory":
       return "raise the container's memory limit and apply again";
+    case "read-past-logs":
+      return `muster logs ${name} --since 1h shows the output of both versions`;
     case "follow-program":
       return help.text;
     case "make-room":
