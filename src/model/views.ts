@@ -253,6 +253,8 @@ export interface DeploymentView {
   readonly traffic?: Traffic;
   /** Set while requests keep failing: their recent share, in steps of 10. */
   readonly failingPercent?: number;
+  /** The update waits for enough requests to compare its version with the old one. */
+  readonly awaitsTraffic?: true;
   readonly freshness: Freshness;
 }
 

@@ -39,8 +39,9 @@ export function versionWorks(view: DeploymentView): boolean {
   return view.freshness.source === "steward" && view.replicas.every(isTried);
 }
 
-/** Describes the longest trial that is still running, or else a closed port that may keep the version from passing. */
-export function formatTrial({ replicas, spec, rollout }: DeploymentView): string | undefined {
+/** Describes what keeps the version from passing: its requests, the longest trial, or a closed port. */
+export function formatTrial({ replicas, spec, rollout, awaitsTraffic }: DeploymentView): string | undefined {
+  if (awaitsTraffic === true) return "waiting for enough requests to compare both versions";
   const trials = replicas.filter(isOnTrial);
   if (trials.length === 0)
     return rollout?.status === "under-way" ? closedPortsWarning({ replicas }) : undefined;

@@ -31,7 +31,7 @@ import { trialMsOf } from "../../model/deployment/trial.ts";
  * Returns the endpoint list. Replicas that are being released or deleted are omitted, so that clients stop
  * using them before they stop.
  */
-export function endpointsOf(actual: CohortState): DeploymentEndpoints {
+export function endpointsOf(actual: CohortState, awaitsTraffic = false): DeploymentEndpoints {
   const state = withCommonPorts(actual);
   const { deployment, group, epoch, index, declaredMs, spec, status } = state;
   const replicas: ReplicaEndpoint[] = [];
@@ -57,7 +57,7 @@ export function endpointsOf(actual: CohortState): DeploymentEndpoints {
     ...omitUndefined({ failover: spec.failover, floatingIp: spec.template.floatingIp?.address }),
     ...(heldVolumesOf(spec.template).length > 0 && { followsVolume: true }),
     ...(status === "active" && replicas.length === 0 ? progressOf(state) : {}),
-    version: listedVersion(actual),
+    version: listedVersion(actual, awaitsTraffic),
     ...omitUndefined({ volumeNodes: volumeNodesOf(state) }),
     replicas: replicas.sort((a, b) => a.replica - b.replica),
   };
@@ -94,11 +94,11 @@ function progressOf({
   return current.some(hasStarted) ? { progress: "started" } : {};
 }
 
-function listedVersion(state: CohortState): ListedVersion {
+function listedVersion(state: CohortState, awaitsTraffic: boolean): ListedVersion {
   const { templateHash, requests } = state;
   let writeIndex = 0;
   for (const response of requests.values()) if (response.ok) writeIndex = response.value.index;
-  const standing = standingOf(state);
+  const standing = standingOf(state, awaitsTraffic);
   const heldHash = waitingUpdate(state)?.templateHash;
   const failure = failureOf(state, standing);
   return {
@@ -121,7 +121,7 @@ function listedVersion(state: CohortState): ListedVersion {
  * Returns the status of the current version. The status is `idle` or `paused` while replicas of another
  * version still serve, because clients then reach both versions and the update may still fail.
  */
-function standingOf(state: CohortState): ListedVersion["standing"] {
+function standingOf(state: CohortState, awaitsTraffic: boolean): ListedVersion["standing"] {
   const { spec, rollout, templateHash } = state;
   if (isStopped(spec)) return "stopped";
   const { progress = "idle" } = progressOf(state);
@@ -131,7 +131,7 @@ function standingOf(state: CohortState): ListedVersion["standing"] {
     return progress;
   if (serving.some((one) => isOutdated(state, one))) return rollout?.isPaused === true ? "paused" : "idle";
   // A dependent is not updated against a version that its trial may still roll back.
-  const isOnTrial = mayFail(rollout) && trialMsOf(spec) > 0;
+  const isOnTrial = mayFail(rollout) && (awaitsTraffic || trialMsOf(spec) > 0);
   return serving.some(isRunning) && !isOnTrial ? "ready" : progress;
 }
 

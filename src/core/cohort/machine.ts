@@ -62,6 +62,7 @@ export interface LeaderFacts {
   readonly failingPercent?: number | undefined;
   readonly imageCopies?: ImageCopies | undefined;
   readonly isOnFirstTrial?: boolean;
+  readonly awaitsTraffic?: true | undefined;
   readonly trialsLeftMs?: ReadonlyMap<PromiseId, number>;
   readonly wait?: RunWait | undefined;
 }
@@ -146,6 +147,11 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return this.#leader?.traffic.failingPercent;
   }
 
+  /** Set while this node is the leader, and an update waits for the verdict on its requests. */
+  get awaitsTraffic(): true | undefined {
+    return this.#leader?.trials.traffic.verdict.pendingUntil === undefined ? undefined : true;
+  }
+
   /** The reason why a job or a run-once replica waits. Only the leader knows it. */
   get wait(): RunWait | undefined {
     return this.#leader && (this.#leader.jobs.wait ?? this.#awaitedNodes.wait);
@@ -161,6 +167,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       failingPercent: this.failingPercent,
       imageCopies: leader.standby.status(step),
       isOnFirstTrial: this.isOnFirstTrial,
+      awaitsTraffic: this.awaitsTraffic,
       trialsLeftMs: leader.trials.remainingMs(step.state, now),
       wait: this.wait,
     };

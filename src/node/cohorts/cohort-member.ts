@@ -297,6 +297,10 @@ export class CohortMember {
     return this.#cohort.failingPercent;
   }
 
+  get awaitsTraffic(): true | undefined {
+    return this.#cohort.awaitsTraffic;
+  }
+
   get leaderFacts(): LeaderFacts {
     return this.#cohort.leaderFacts(this.#ports.clock.now());
   }

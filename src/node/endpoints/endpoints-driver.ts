@@ -196,7 +196,7 @@ export class EndpointsDriver {
     const states = [...this.#dirty].flatMap((id) => this.#leading.get(id) ?? []);
     this.#dirty.clear();
     const listings = states.map((state) => ({
-      ...listingOf(state),
+      ...listingOf(state, this.#ports.cohortMembers.get(state.group)?.awaitsTraffic),
       isNewlyCreated: state.stewardTerm === bootstrapTerm,
     }));
     return { kind: "leading", listings };
@@ -296,14 +296,14 @@ export class EndpointsDriver {
     this.#send([to], {
       kind: "hearsay",
       group: id,
-      ...(state === undefined ? {} : { piece: fullUpdateOf(listingOf(state)) }),
+      ...(state === undefined ? {} : { piece: fullUpdateOf(listingOf(state, member?.awaitsTraffic)) }),
       ...omitUndefined({ steward: leader }),
     });
   }
 }
 
-function listingOf(state: CohortState): Listing {
+function listingOf(state: CohortState, awaitsTraffic: true | undefined): Listing {
   const { founder, status, relations } = state;
-  const listing = { endpoints: endpointsOf(state), founder, isOver: status !== "active" };
+  const listing = { endpoints: endpointsOf(state, awaitsTraffic), founder, isOver: status !== "active" };
   return relations?.first === undefined ? listing : { ...listing, first: relations.first };
 }

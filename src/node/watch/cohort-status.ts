@@ -19,7 +19,7 @@ import { versionTag } from "../../model/deployment/spec-version.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
 
 /** The other facts change too often for a watch. */
-type WatchedFacts = Pick<LeaderFacts, "isOnFirstTrial" | "wait" | "failingPercent">;
+type WatchedFacts = Pick<LeaderFacts, "isOnFirstTrial" | "wait" | "failingPercent" | "awaitsTraffic">;
 
 /** Returns a short hash that is the same on all nodes for equal values. */
 export function digestOf(value: object): string {

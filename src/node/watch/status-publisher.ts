@@ -179,10 +179,10 @@ export class StatusPublisher {
     const isDeleted = state.status === "deleted";
     const isLeader = member.isCurrentLeader && !isDeleted;
     if (!isLeader && !isDeleted && !(wasLeaderless && isLeaderless(member))) return undefined;
-    const { isOnFirstTrial, wait, failingPercent } = member;
-    const facts = { node: peers.self, isLeader, isOnFirstTrial, wait, failingPercent };
+    const { isOnFirstTrial, wait, failingPercent, awaitsTraffic } = member;
+    const facts = { node: peers.self, isLeader, isOnFirstTrial, wait, failingPercent, awaitsTraffic };
     // These facts change the status but not the state.
-    const isCacheable = !isOnFirstTrial && wait === undefined && failingPercent === undefined;
+    const isCacheable = !isOnFirstTrial && (wait ?? failingPercent ?? awaitsTraffic) === undefined;
     const cache = isCacheable ? this.#cache.get(state) : undefined;
     const statusUpdate =
       cache?.isSteward === isLeader ? cache : statusUpdateOf(state, view, facts, seal.keyedHash);

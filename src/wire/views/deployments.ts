@@ -347,6 +347,7 @@ export function deploymentFieldsOf(is: ViewRules) {
     traffic: optional(
       described(is.object(trafficEntries), "The last minute's requests at the ingress. Absent in a watch."),
     ),
+    awaitsTraffic: optional(v.literal(true)),
     failingPercent: optional(described(is.count, "Set while requests keep failing: their share, rounded.")),
     isUnconfirmed: optional(described(v.literal(true), "An ingress has not confirmed the restrictions yet.")),
     conflicts: optional(

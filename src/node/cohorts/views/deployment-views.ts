@@ -246,6 +246,7 @@ export function deploymentView(
     trialsLeftMs,
     traffic,
     failingPercent,
+    awaitsTraffic,
   }: LeaderFacts = {},
 ): DeploymentView {
   const promises = [...state.promises.values()];
@@ -278,7 +279,14 @@ export function deploymentView(
       nameOf: (node) => nodeNameOf(fleet, node),
       isUp: (node) => mayRespond(fleet, node),
     }),
-    ...omitUndefined({ imageCopies, wait, traffic, failingPercent, conflicts: state.conflicts }),
+    ...omitUndefined({
+      imageCopies,
+      wait,
+      traffic,
+      failingPercent,
+      awaitsTraffic,
+      conflicts: state.conflicts,
+    }),
     ...(state.unconfirmedIndex !== undefined && { isUnconfirmed: true }),
     unplaced: state.unplaced.reasons,
     ...(obstacles === undefined ? {} : { obstacles, why: unschedulableReasonsOf(state, obstacles, fleet) }),

@@ -2,7 +2,7 @@
 import { formatReason, formatSchedulingReasons } from "../../../../format/event-cause.ts";
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
 import { mapAt, valueAt } from "../../../../kubernetes/schema/json.ts";
-import type { ReplicaView } from "../../../../model/views.ts";
+import type { DeploymentView, ReplicaView } from "../../../../model/views.ts";
 import { condition, ownedBy, timestampOf, uidOf, type Cause } from "./metadata.ts";
 import { activeReplicas, findVersion, lastChangeMs, type Version, type Workload } from "./workload.ts";
 import { trialMsOf } from "../../../../model/deployment/trial.ts";
@@ -26,6 +26,11 @@ function countReady(replicas: readonly ReplicaView[]): number {
   return replicas.filter(({ ready }) => ready).length;
 }
 
+/** Returns whether the version has failed, or may yet fail by its requests. All its replicas may be ready. */
+function isInDoubt({ awaitsTraffic, rollout, templateHash }: DeploymentView): boolean {
+  return awaitsTraffic === true || rollout?.failure?.templateHash === templateHash;
+}
+
 function progressOf(workload: Workload): Progress {
   const { view, desired, blocked } = workload;
   const active = activeReplicas(view);
@@ -37,7 +42,8 @@ function progressOf(workload: Workload): Progress {
   const cause = failure?.templateHash === view.templateHash ? formatReason(failure.cause) : stuck;
   const hasFailed = cause !== undefined && desired > 0 && !blocked;
   // The leader ends the rollout when the last replica has passed its trial, which minReadySeconds sets.
-  const isMonitored = status === "under-way" && updated === replicas && trialMsOf(view.spec) > 0;
+  const isOnTrial = status === "under-way" && trialMsOf(view.spec) > 0;
+  const isMonitored = updated === replicas && (isOnTrial || isInDoubt(view));
   const settled = ready - (workload.recentlyStarted ?? 0);
   const available = isMonitored ? Math.min(settled, Math.max(0, desired - 1)) : settled;
   return {
@@ -190,7 +196,9 @@ function replicaSetOf(workload: Workload, version: Version): KubernetesObject {
     ({ templateHash }) => findVersion(workload, templateHash) === version,
   );
   const selector = mapAt(object, "spec", "selector");
-  const ready = countReady(version === current ? updatedReplicas(workload) : own);
+  // Helm 3 reads only this count.
+  const readyMax = version === current && isInDoubt(view) ? Math.max(0, desired - 1) : Infinity;
+  const ready = Math.min(readyMax, countReady(version === current ? updatedReplicas(workload) : own));
   return {
     ...versionHeader(workload, version),
     spec: {
