@@ -224,13 +224,15 @@ export const fleetEndpoints = [
       "Make this node, or the given node, leave the fleet. With keep, only the agent stops. With halt, the containers stop too, and the node stays a member",
     takes: body(downSchema),
     response: json("down"),
-    async handle({ api, given, isGivenUp }) {
+    async handle({ api, given, isGivenUp, witness }) {
       if (given.keep && given.halt === true)
         throw new ProblemError({
           code: "invalid-request",
           message: "the options keep and halt are mutually exclusive",
         });
       const { node, forget = false, force = false } = given;
+      // This agent stops before it responds, and could then not store the audit record.
+      witness.ended();
       if (node === undefined && !forget) return api.fleet.down({ ...given, force });
       if (given.keep || given.halt === true)
         throw new ProblemError({

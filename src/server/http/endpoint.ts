@@ -231,6 +231,7 @@ interface Call<Given> extends ApiParts {
   readonly caller: Caller;
   readonly given: Given;
   readonly findings: Findings;
+  readonly witness: RequestObserver;
   readonly headers: Headers;
   /** The path parameters, not yet validated. */
   readonly params: Readonly<Record<string, string>>;

@@ -183,6 +183,17 @@ test("--since includes its time, and --until excludes it", async () => {
   expect(JSON.parse(out).records).toEqual(records.slice(0, 1));
 });
 
+test("a machine's departure is recorded before its agent stops", async () => {
+  const fleet = await createMemoryNode({ nodes: 2 });
+  try {
+    await fetch("http://muster/v1/down", { unix: fleet.socketPath, method: "POST", body: '{"keep":false}' });
+    const view = await fleet.world.node(2).agent?.audit.list({});
+    expect(view?.records).toMatchObject([{ action: "start down", nodeName: "n1", outcome: "ok" }]);
+  } finally {
+    await fleet.close();
+  }
+});
+
 test("an apply of a moved tag shows both digests", () => {
   const spec = { namespace: "a", name: "b", replicas: 1, template: singleContainer({ image: "app" }) };
   const pinned = (digit: string) => ({

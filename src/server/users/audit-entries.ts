@@ -61,7 +61,7 @@ export const auditedActions: Readonly<Record<string, Readonly<Record<string, str
   "/v1/nodes/labels": { POST: "label machine" },
   "/v1/nodes/off": { POST: "confirm lost are off" },
   "/v1/nodes/conflicts": { DELETE: "dismiss conflict" },
-  "/v1/down": { POST: "down" },
+  "/v1/down": { POST: "start down" },
 };
 
 /** The request fields that an entry shows. Other fields can contain passwords. */
@@ -109,8 +109,8 @@ export function auditEntryOf(
   const attempt =
     (endpoint.headers?.includes(idempotent) && request.headers.get("idempotency-key")) || Bun.randomUUIDv7();
   const receipt = [attempt, result["epoch"], result["index"], result["version"], result["etag"]];
-  // Failures can repeat without limit, and a forwarded port has one request for each connection.
-  const occasion = outcome !== "ok" || action === "port-forward" ? outcome : receipt;
+  // Failures can repeat without limit, a forwarded port has a request for each connection, and `down` reports twice.
+  const occasion = outcome !== "ok" || ["port-forward", "start down"].includes(action) ? outcome : receipt;
   return {
     id: keyedHash(JSON.stringify([caller.name, sudoUser, action, target, details, occasion])).slice(0, 32),
     user: caller.name,
