@@ -9,7 +9,7 @@ export const latencyFile = "latencies.map";
 
 /** The backend rule that picks the requests. A busy site has only some of them timed, which keeps the cost low. */
 export const samplingRule =
-  "http-request set-var(txn.began) date(0,us) if { be_sess_rate lt 100 } or { rand(32) eq 0 }";
+  "http-request set-var(txn.began) date(0,us) if { be_sess_rate lt 400 } or { rand(128) eq 0 }";
 
 /** Returns the frontend rules that store a sample. `set-map` needs a map that some expression has loaded. */
 export function latencyRules(directory: string): readonly string[] {
