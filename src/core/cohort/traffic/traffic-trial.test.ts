@@ -1,9 +1,10 @@
 /** Releases under traffic, played against the real leader. */
 import { expect, test } from "bun:test";
+import { defined } from "../../../model/assert.ts";
 import { createRng, type Rng } from "../../rng.ts";
 import { ReleaseModel, type Scenario } from "../testing/release-model.ts";
 
-const pick = <T>(rng: Rng, ...choices: T[]): T => choices[rng.int(choices.length)]!;
+const pick = <T>(rng: Rng, ...choices: T[]): T => defined(choices[rng.int(choices.length)], "a choice");
 const never = () => 0;
 const broken: Scenario = { rate: () => 20, errors: ({ isNew }) => Number(isNew) };
 const failureOf = (model: ReleaseModel) => model.state.rollout?.failure?.cause;
@@ -46,35 +47,44 @@ function goodRelease(seed: number): Scenario {
   };
 }
 
-test("at most one of 1,000 good releases fails, and traffic delays none by more than 15 s", () => {
-  const failed: number[] = [];
-  for (let seed = 1; seed <= 1_000; seed++) {
-    const scenario = goodRelease(seed);
-    const model = new ReleaseModel(scenario).finish();
-    if (failureOf(model) !== undefined) failed.push(seed);
-    else if (seed % 10 === 0)
-      expect(model.atMs - new ReleaseModel({ ...scenario, rate: never }).finish().atMs).toBeLessThanOrEqual(
-        15_000,
-      );
-  }
-  expect(failed.slice(1)).toEqual([]);
-}, 600_000);
+const firstSeeds = Array.from({ length: 10 }, (_, index) => 1 + 100 * index);
 
-test("each of 1,000 releases that fail half of 5 requests a second is caught before it counts as working", () => {
-  const missed: number[] = [];
-  for (let seed = 1; seed <= 1_000; seed++) {
-    const rng = createRng(seed);
-    const noise = pick(rng, 0, 0.01, 0.03);
-    const model = new ReleaseModel({
-      ...shapeOf(rng),
-      rate: () => 5,
-      errors: ({ isNew }) => (isNew ? 0.5 : noise),
-    });
-    model.run(60_000, () => model.works || failureOf(model) !== undefined);
-    if (failureOf(model) === undefined) missed.push(seed);
-  }
-  expect(missed).toEqual([]);
-}, 600_000);
+/** The good releases that failed, in all parts of the test. */
+const failed: number[] = [];
+
+test.each(firstSeeds)(
+  "at most one of 1,000 good releases fails, and none takes 15 s longer (from seed %d)",
+  (first) => {
+    for (let seed = first; seed < first + 100; seed++) {
+      const scenario = goodRelease(seed);
+      const model = new ReleaseModel(scenario).finish();
+      if (failureOf(model) !== undefined) failed.push(seed);
+      if (seed % 5 !== 0) continue;
+      const idle = new ReleaseModel({ ...scenario, rate: never }).finish();
+      expect(model.atMs - idle.atMs).toBeLessThanOrEqual(15_000);
+    }
+    expect(failed.slice(1)).toEqual([]);
+  },
+);
+
+test.each(firstSeeds)(
+  "100 releases from seed %d that fail half of 5 requests a second are caught in time",
+  (first) => {
+    const missed: number[] = [];
+    for (let seed = first; seed < first + 100; seed++) {
+      const rng = createRng(seed);
+      const noise = pick(rng, 0, 0.01, 0.03);
+      const model = new ReleaseModel({
+        ...shapeOf(rng),
+        rate: () => 5,
+        errors: ({ isNew }) => (isNew ? 0.5 : noise),
+      });
+      model.run(30_000, () => model.works || failureOf(model) !== undefined);
+      if (failureOf(model) === undefined) missed.push(seed);
+    }
+    expect(missed).toEqual([]);
+  },
+);
 
 test.each([1, 2, 3, 10])(
   "a broken release of %d replicas is rolled back before an old replica stops",
