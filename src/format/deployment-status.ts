@@ -287,11 +287,9 @@ export function formatSymptom(symptom: Symptom, subject = ""): string {
     case "lost":
     case "backoff":
     case "failed":
-      return formatReplicaProblem(subject, symptom.kind, symptom);
     case "cannot-start":
-      return formatReplicaProblem(subject, "cannot start", symptom);
     case "not-ready":
-      return formatReplicaProblem(subject, "not ready", symptom);
+      return formatReplicaProblem(subject, symptom.kind.replace("-", " "), symptom);
     case "starting": {
       const pulls = symptom.pulls.length === 0 ? {} : { message: `pulling ${symptom.pulls.join(", ")}` };
       return formatReplicaProblem(subject, "starting", { ...pulls, ...symptom });
