@@ -162,9 +162,8 @@ export class Modules {
   readonly routing: Routing | undefined;
 
   constructor(dependencies: AgentPorts, options: AgentOptions, agent: ModuleEvents) {
-    this.#agent = agent;
+    [this.#agent, this.#options] = [agent, options];
     this.meters = new Meters(dependencies);
-    this.#options = options;
     const metered = { ...dependencies, ...this.meters.ports };
     this.condition = new OwnCondition({ ...metered, changed: agent.conditionChanged }, options);
     this.runtimes = new OwnRuntimes(metered, options.policy);
