@@ -1,10 +1,6 @@
 /** Translates the restart policy and the update strategy of a workload that is not a job. */
-import type {
-  Deployment,
-  DeploymentSpec,
-  RollingUpdateDeployment,
-  StatefulSetSpec,
-} from "kubernetes-types/apps/v1";
+import type { DeploymentSpec, RollingUpdateDeployment, StatefulSetSpec } from "kubernetes-types/apps/v1";
+import type { Pod } from "kubernetes-types/core/v1";
 import { durationMsMax } from "../../manifest/values/fields.ts";
 import type { Draft, DraftMap } from "./draft.ts";
 import { atMost, choose, type Field } from "./field.ts";
@@ -35,11 +31,7 @@ export function rolloutOf(workload: Workload): Rollout {
     onFailure: "wait",
     watch: atMost(spec.get("minReadySeconds"), secondsMax).map((seconds) => seconds || undefined),
     readyWithin: atMost(spec.get("progressDeadlineSeconds"), secondsMax),
-    watchTraffic: workload.root
-      .as<Deployment>()
-      .get("metadata")
-      .get("annotations")
-      .get("muster/watch-traffic"),
+    watchTraffic: workload.root.as<Pod>().get("metadata").get("annotations").get("muster/watch-traffic"),
     ...strategy.fields,
   };
   return { ...strategy, fields: { restart, ordinals: ordinalsOf(workload), update: spec.with(update) } };

@@ -238,16 +238,7 @@ export function deploymentView(
   fleet: FleetView,
   leader: NodeId | undefined,
   freshness: Freshness,
-  {
-    loadPercent,
-    imageCopies,
-    wait,
-    isOnFirstTrial = false,
-    trialsLeftMs,
-    traffic,
-    failingPercent,
-    awaitsTraffic,
-  }: LeaderFacts = {},
+  { loadPercent, isOnFirstTrial = false, trialsLeftMs, ...facts }: LeaderFacts = {},
 ): DeploymentView {
   const promises = [...state.promises.values()];
   const { obstacles, helps } = state.unplaced;
@@ -279,14 +270,8 @@ export function deploymentView(
       nameOf: (node) => nodeNameOf(fleet, node),
       isUp: (node) => mayRespond(fleet, node),
     }),
-    ...omitUndefined({
-      imageCopies,
-      wait,
-      traffic,
-      failingPercent,
-      awaitsTraffic,
-      conflicts: state.conflicts,
-    }),
+    // The remaining facts are fields of the view.
+    ...omitUndefined({ ...facts, conflicts: state.conflicts }),
     ...(state.unconfirmedIndex !== undefined && { isUnconfirmed: true }),
     unplaced: state.unplaced.reasons,
     ...(obstacles === undefined ? {} : { obstacles, why: unschedulableReasonsOf(state, obstacles, fleet) }),
