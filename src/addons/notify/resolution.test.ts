@@ -187,8 +187,8 @@ function expectAgreement(message: Message): void {
   if (summary !== undefined) expect(summaries[worst]).toContain(summary);
 }
 
-test("in random histories, headlines agree with their lines, and each alert is resolved once", () => {
-  const property = fc.property(fc.array(steps, { maxLength: 16, size: "max" }), (history) => {
+test("in random histories, headlines agree with their lines, and each alert is resolved once", async () => {
+  const property = fc.asyncProperty(fc.array(steps, { maxLength: 16, size: "max" }), async (history) => {
     const { after, failOver } = start();
     const fleet = new Map<string, WatchLine>([["n1", node("n1")]]);
     const messages: Message[] = [];
@@ -221,5 +221,5 @@ test("in random histories, headlines agree with their lines, and each alert is r
     }
     expect([...open]).toEqual([]);
   });
-  fc.assert(property, { seed: 8, numRuns: 100 });
+  await fc.assert(property, { seed: 8, numRuns: 100 });
 });
