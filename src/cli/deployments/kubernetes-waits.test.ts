@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
-import { database } from "../../../../cli/testing/fleet-views.ts";
-import { causeText } from "../../../../model/causes/cause.ts";
-import { singleContainer } from "../../../../model/deployment/template.ts";
-import type { DeploymentView } from "../../../../model/views.ts";
-import { controllerOf, versionObjectsOf } from "./controllers.ts";
-import { workloadOf } from "./workload.ts";
+import { database } from "../testing/fleet-views.ts";
+import { causeText } from "../../model/causes/cause.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { controllerOf, versionObjectsOf } from "../../addons/kubernetes/reading/objects/controllers.ts";
+import { workloadOf } from "../../addons/kubernetes/reading/objects/workload.ts";
 
 const timing = {
   initialDelayMs: 0,
