@@ -58,7 +58,7 @@ async function samplesOf(name: string): Promise<readonly number[]> {
   const families = defined(all, "metrics")
     .flat()
     .filter((one) => one.name === `muster_deployment_${name}`);
-  return families.flatMap(({ samples }) => samples.map(({ value }) => value));
+  return families.flatMap(({ samples }) => samples.flatMap((one) => ("value" in one ? one.value : [])));
 }
 
 test("stats, the dashboards and the metrics show the requests until a minute after the last one", async () => {

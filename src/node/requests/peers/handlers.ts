@@ -177,10 +177,6 @@ function installCohortHandlers(ports: HandlerPorts): void {
     cohortMembers.get(group)?.feed({ kind: "standby-changed", node });
     return {};
   });
-  peers.handle(methods.traffic, (_from, { group, report }) => {
-    cohortMembers.get(group)?.feed({ kind: "traffic", report });
-    return {};
-  });
   peers.handle(methods.foundCopies, async (_from, { deployment }) => localCopies(ports.disks, deployment));
   peers.handle(methods.claimLock, async (_from, { group, claim, isWaiting }) => {
     const member = await cohortMembers.joined(group);
@@ -254,6 +250,10 @@ async function waitForReports(clock: Clock, member: CohortMember): Promise<void>
 }
 
 function installViewHandlers({ peers, cohortMembers, view, ownPromises, logger, clock }: HandlerPorts): void {
+  peers.handle(methods.traffic, (_from, { group, report }) => {
+    cohortMembers.get(group)?.feed({ kind: "traffic", report });
+    return {};
+  });
   peers.handle(methods.clock, (_from, { group }) => {
     const wallMs = Math.max(0, Math.round(clock.wallMs()));
     if (group === undefined) return { wallMs };
