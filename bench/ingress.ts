@@ -7,7 +7,8 @@
  * connection for each request with a body, and the other proxies do not. The exit code is 1 if a ratio is
  * below its minimum.
  *
- * With `--against BINARY`, the only baseline is the ingress of that build, in a second lab.
+ * With `--against BINARY`, the only baseline is the ingress of that build, in a second lab. Both ingresses
+ * are then loaded at the same time on one core, so that noise affects them alike.
  *
  * Run as root: `bun bench/ingress.ts [--rounds 30] [--seconds 1] [--only get|post|upload] [--against BINARY]`.
  */
@@ -113,17 +114,19 @@ const scripts = mkdtempSync(`${tmpdir()}/bench-entrance-`);
 const labs: IngressLab[] = [];
 const labOf = (name: Name): IngressLab => defined(labs[name === "against" ? 1 : 0], "a lab");
 
+const pidsOf = (name: Name): readonly number[] =>
+  labOf(name)
+    .fleet.containers(name === "against" ? "entrance" : name)
+    .flatMap(({ pids }) => pids);
+
 /**
  * Returns the CPU time of all threads in a deployment's containers. For the ingress, this includes the
  * ingress controller.
  */
 function cpuNs(name: Name): number {
-  const threads = labOf(name)
-    .fleet.containers(name === "against" ? "entrance" : name)
-    .flatMap(({ pids }) => pids)
-    .flatMap((pid) =>
-      readdirSync(`/proc/${pid}/task`).map((thread) => `/proc/${pid}/task/${thread}/schedstat`),
-    );
+  const threads = pidsOf(name).flatMap((pid) =>
+    readdirSync(`/proc/${pid}/task`).map((thread) => `/proc/${pid}/task/${thread}/schedstat`),
+  );
   return threads.reduce((sum, file) => sum + Number.parseInt(readFileSync(file, "utf8"), 10), 0);
 }
 
@@ -145,9 +148,12 @@ async function load(name: Name, { method, bodyBytes }: Workload): Promise<Round>
 
 async function compare(workload: Workload): Promise<void> {
   const rounds: Record<Name, Round[]> = { entrance: [], against: [], hand: [], buffers: [], bare: [] };
-  for (let round = 0; round < Number(values.rounds); round += 1)
-    for (const name of round % 2 === 0 ? names : names.toReversed())
-      rounds[name].push(await load(name, workload));
+  const measure = async (name: Name): Promise<number> => rounds[name].push(await load(name, workload));
+  for (let round = 0; round < Number(values.rounds); round += 1) {
+    const ordered = round % 2 === 0 ? names : names.toReversed();
+    if (values.against === undefined) for (const name of ordered) await measure(name);
+    else await Promise.all(ordered.map(measure));
+  }
   console.log(`${workload.method} with a body of ${workload.bodyBytes} bytes`);
   for (const name of names) {
     const median = (figure: keyof Round): number =>
@@ -160,7 +166,7 @@ async function compare(workload: Workload): Promise<void> {
     );
     if (name === "entrance") continue;
     const shares = rounds[name].map(({ perSecond }, at) => (rounds.entrance[at]?.perSecond ?? 0) / perSecond);
-    const [low, share, high] = [0.25, 0.5, 0.75].map((at) => quantile(shares, at).toFixed(2));
+    const [low, share, high] = [0.25, 0.5, 0.75].map((at) => quantile(shares, at).toFixed(3));
     console.log(`    the ingress has ${share} of that throughput; interquartile range: ${low} to ${high}`);
     const minRatio = name === "against" ? againstMinRatio : workload.minRatio;
     if (name !== names[0] || minRatio === undefined) continue;
@@ -198,7 +204,11 @@ async function startLab(subject: string, programs: Readonly<Record<string, strin
 
 try {
   await startLab("bentr", {});
-  if (values.against !== undefined) await startLab("against", { n1: values.against });
+  if (values.against !== undefined) {
+    await startLab("against", { n1: values.against });
+    for (const pid of names.flatMap(pidsOf))
+      await mustRun(["taskset", "--all-tasks", "--cpu-list", "--pid", "0", `${pid}`]);
+  }
   for (const workload of workloads) await compare(workload);
 } finally {
   rmSync(scripts, { recursive: true });
