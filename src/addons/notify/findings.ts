@@ -237,8 +237,15 @@ function deploymentFinding(rated: RatedDeployment): Finding {
   const subject = formatName(deployment);
   const isOut = health.severity === "down" || health.severity === "unknown";
   const blocked = isOut ? formatBlocked(health) : undefined;
+  // A deleted or stopped dependency needs another action, so it is new even during a reported outage.
+  const removal = health.blocker && `${dependencyMark} ${health.blockedBy} ${health.blocker}`;
   if (first === undefined && blocked !== undefined)
-    return { ...plain, state: "unwell", marks: [dependencyMark], headline: `${subject} ${blocked}` };
+    return {
+      ...plain,
+      state: "unwell",
+      marks: [removal ?? dependencyMark],
+      headline: `${subject} ${blocked}`,
+    };
   if (first === undefined)
     return {
       ...plain,
@@ -251,7 +258,7 @@ function deploymentFinding(rated: RatedDeployment): Finding {
   return {
     ...plain,
     state: "unwell",
-    marks: [...new Set(serious.flatMap(marksOf))],
+    marks: [...new Set(serious.flatMap(marksOf).concat(removal ?? []))],
     isIncident: serious.some(({ kind }) => incidents.includes(kind)),
     headline: blocked === undefined ? `${subject}: ${first.what}` : `${subject} ${blocked}`,
     details: [

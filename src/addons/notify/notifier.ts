@@ -23,7 +23,7 @@ import {
 import { messageOf, type Item, type Message } from "./message.ts";
 import type { FleetState } from "./fleet-state.ts";
 import { backoffMs } from "../../model/backoff.ts";
-import { formatFleetHealth } from "../../format/health.ts";
+import { formatFleetHealth, isInSummary } from "../../format/health.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { groupByApplication } from "../../model/problems/health-groups.ts";
 import { causeKey, needsAttention, worstOf, type Severity } from "../../model/problems/health.ts";
@@ -87,7 +87,8 @@ function severityOf({ state, health }: Finding): Severity {
 
 /**
  * Says whether the applications of the items and of the `hit` deployments serve. An item's health replaces the
- * current one. An application is omitted if a deployment without an item would decide its state.
+ * current one. An application is omitted if a deployment without an item would decide its state. There is no
+ * summary unless it covers each failing deployment among the items.
  */
 function summaryOf(state: FleetState, items: readonly Item[], hit: readonly string[], nowMs: number) {
   const lines = new Map(items.filter(({ isGone }) => !isGone).map((item) => [item.key, item]));
@@ -101,7 +102,9 @@ function summaryOf(state: FleetState, items: readonly Item[], hit: readonly stri
     if (needsAttention(severity)) return members.some(({ name }) => lines.get(name)?.severity === severity);
     return members.some(({ name }) => lines.has(name) || hit.includes(name));
   });
-  return formatFleetHealth(shown);
+  const named = new Set(shown.filter(isInSummary).flatMap(({ members }) => members.map(({ name }) => name)));
+  const isComplete = items.every(({ key, serving }) => serving === undefined || named.has(key));
+  return isComplete ? formatFleetHealth(shown) : undefined;
 }
 
 export class Notifier {
@@ -295,8 +298,8 @@ export class Notifier {
   /**
    * Returns whether a change should be reported now. For flap damping, the hold time doubles each time a
    * subject is reported as unhealthy. The hold time delays the report of a recovery, and of further problems
-   * while the subject is unhealthy. The first problem after a recovery, an urgent problem and a worse severity
-   * are not subject to the hold time.
+   * while the subject is unhealthy. The first problem after a recovery, an urgent problem, a worse severity and
+   * a deleted or stopped dependency are not subject to the hold time.
    */
   #isDue(subject: string, { finding, sinceMs, trend }: Waiting, nowMs: number): boolean {
     const { patienceMs } = this.#timing;
@@ -305,7 +308,7 @@ export class Notifier {
     const holdMs = Math.max(patienceMs, holdMinMs, backoffMs(patienceMs, holdMaxMs, times - 1));
     if (finding.isGone || this.#isUrgent(subject, finding)) return true;
     if (finding.state === "well" || trend === "better") return nowMs - sinceMs >= holdMs;
-    if (trend === "worse" && nowMs - sinceMs >= patienceMs) return true;
+    if ((trend === "worse" || finding.health?.blocker) && nowMs - sinceMs >= patienceMs) return true;
     if (this.#isReportedUnhealthy(subject) && nowMs - atMs < holdMs) return false;
     return finding.isIncident || nowMs - sinceMs >= patienceMs;
   }

@@ -59,6 +59,18 @@ test("the headline does not report an outage that no line has", () => {
   expect(texts(after(30))).toEqual([expect.stringMatching(/^shop is partly down\n\[down\] shop\/importer/)]);
 });
 
+test("the headline does not name one application above the failure of another deployment", () => {
+  const other = {
+    deployment: "kube/web",
+    version: "",
+    is: watched("web", [crashing], { namespace: "kube" }),
+  };
+  const { application: _none, ...is } = other.is;
+  expect(texts(start().after(60, atRisk("worker"), { ...other, is }))).toEqual([
+    expect.stringMatching(/^\[down\] kube\/web.*\[serving, at risk\] shop\/worker/s),
+  ]);
+});
+
 test("a deployment that is deleted before its alert is due gets no alert", () => {
   const { after } = start();
   after(38, healthy("worker"), down("importer"));
@@ -130,6 +142,16 @@ test("failing requests are reported within 6 s, once, and a change of the leader
   expect([...after(60, failing("web", 80)), ...after(44, healthy("web"))]).toEqual([]);
   expect(after(60, failing("web"))).toEqual([]);
   expect(texts(after(60, healthy("web")))).toEqual(["shop is serving\nshop/web is healthy again"]);
+});
+
+test("a stopped and then deleted dependency is reported once each, also during a reported outage", () => {
+  const { after } = start();
+  const web = (failingPercent: number) =>
+    line(watched("web", [ready], { after: { "shop/db": "ready" }, failingPercent }));
+  for (const percent of [20, 100]) after(6, healthy("db"), web(percent));
+  expect(texts(after(41, stopped("db")))).toEqual([expect.stringContaining("db, which is stopped")]);
+  expect(texts(after(41, gone("db")))).toEqual([expect.stringContaining("db, which does not exist")]);
+  expect(after(300)).toEqual([]);
 });
 
 test("requests that failed during a reported outage are no new alert", () => {
