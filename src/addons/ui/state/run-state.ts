@@ -37,7 +37,7 @@ export function formatRunState({
       : `${isUnsure ? "was last" : "is"} mounted on ${sanitize(primary.nodeName)}`;
   }
   if (running === 0 && !isUnsure) return status === "completed" ? "has completed" : "is not running";
-  const all = counted(desired, "replica");
+  const all = counted(Math.max(running, desired), "replica");
   const verb = isUnsure ? "ran when last seen" : running === 1 ? "runs" : "run";
-  return `${running === desired ? all : `${running} of ${all}`} ${verb}`;
+  return `${running >= desired ? all : `${running} of ${all}`} ${verb}`;
 }

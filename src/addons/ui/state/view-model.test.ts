@@ -7,6 +7,7 @@ import { MusterClient } from "../../../client/muster-client.ts";
 import { formatStatus } from "../../../format/deployment-status.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import { problemsOf } from "../../../model/problems/diagnosis.ts";
+import { ready, watched } from "../../../../test/watched-views.ts";
 import { eventsKeptMax, DashboardState } from "./dashboard-state.ts";
 import { formatRunState } from "./run-state.ts";
 import { viewModelOf, type FleetViewModel } from "./view-model.ts";
@@ -21,6 +22,26 @@ test("the fleet is not called healthy before the initial sync, and a deployment 
     headline: "One deployment needs attention.",
     rows: [{ label: "shop/db", runs: "?", status: "no member of its cohort responds" }],
   });
+});
+
+test("a dashboard of all namespaces reports a dependency that was the last deployment of its namespace", () => {
+  const state = new DashboardState();
+  const is = watched("web", [ready], { after: { "data/db": "ready" } });
+  state.apply({ deployment: "shop/web", version: "", is });
+  const blockerOf = (seesAll: boolean) => viewModelOf(state, 0, seesAll).rows[0]?.health.blocker;
+  expect(blockerOf(true)).toBeUndefined();
+  state.apply({ synced: true, unsure: [] });
+  expect([blockerOf(true), blockerOf(false)]).toEqual(["missing", undefined]);
+});
+
+test("the heading counts the extra replica of an update", () => {
+  const state = new DashboardState();
+  state.apply({
+    deployment: "shop/web",
+    version: "",
+    is: watched("web", [ready], { running: 3, desired: 2 }),
+  });
+  expect(viewModelOf(state, 0).rows.map(formatRunState)).toEqual(["3 replicas run"]);
 });
 
 test("the headline names a store with too few voters", () => {

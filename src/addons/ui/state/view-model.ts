@@ -107,9 +107,10 @@ export interface Share {
 
 /**
  * Returns the view model. `localNowMs` is the time on the user's machine, whose clock may be wrong.
- * `localNowMs` is used only until the first heartbeat provides the node's time.
+ * `localNowMs` is used only until the first heartbeat provides the node's time. `seesAll` means that
+ * the watch covers all namespaces.
  */
-export function viewModelOf(state: DashboardState, localNowMs: number): FleetViewModel {
+export function viewModelOf(state: DashboardState, localNowMs: number, seesAll = false): FleetViewModel {
   const { isSynced, connectedNode } = state;
   const network = state.needsNetwork ? state.network : undefined;
   const nowMs = state.beatMs ?? localNowMs;
@@ -132,7 +133,7 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
             : problemsOfWatched(view, source, { nowMs, network, others }),
       };
     });
-  const rated = rateDeployments(inputs, [...state.nodes.values()]);
+  const rated = rateDeployments(inputs, [...state.nodes.values()], seesAll ? () => isSynced : undefined);
   const plain = [...rated.values()].map((one) =>
     deploymentRow(one, { state, machines: nodes, nowMs, rates: rates.get(one.name) ?? [] }),
   );

@@ -44,7 +44,7 @@ export class FleetWatcher {
       reason: withTarget(this.#disconnect.reason),
     };
     return {
-      viewModel: viewModelOf(this.#state, nowMs),
+      viewModel: viewModelOf(this.#state, nowMs, (namespace ?? this.#self.namespaces) === undefined),
       stories: this.#state,
       self: this.#self,
       namespace,

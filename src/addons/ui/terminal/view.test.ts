@@ -154,6 +154,17 @@ test("a problem is listed first with its hint, and the other deployments form a 
   expect(harness.atCursor).toStartWith("× mailer");
 });
 
+test("the figures of requests fit into 80 columns", () => {
+  const figures = { requestsPerSecond: 12_300, errorsPerSecond: 80, medianMs: 0.56, p95Ms: 240 };
+  const machine = { cpuMicros: 0, cpuCount: 2, memoryBytes: 0, memoryTotalBytes: 1 };
+  const traffic = [{ namespace: "default", name: "web", ...figures }];
+  const nodes = [{ node: "n1", nodeName: "n1", atMs: 0, machine, containers: [], traffic }];
+  const harness = new Harness([...three, deployment("web", ["n1"]), { usage: { nodes, unreachable: [] } }]);
+  expect(harness.lines).toContain(
+    "traffic  12300 requests/s, 0.65% server errors, 0.56 ms median, 240 ms p95",
+  );
+});
+
 test("the selection follows its deployment when rows are reordered", () => {
   const harness = new Harness(usual).press("down").hear(deployment("a", ["n1"], failing("new")));
   expect(harness.atCursor).toStartWith("  api");

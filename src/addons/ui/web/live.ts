@@ -35,18 +35,19 @@ export function useLive(): { readonly live: Live | undefined; readonly loss: Los
     let state = new DashboardState();
     let timer: ReturnType<typeof setTimeout> | undefined;
     let workMs = 0;
+    let seesAll = false;
     function draw(): void {
       timer = undefined;
       const startMs = performance.now();
-      const viewModel = viewModelOf(state, Date.now());
+      const viewModel = viewModelOf(state, Date.now(), seesAll);
       workMs = performance.now() - startMs;
       setLive((before) => before && { ...before, viewModel });
     }
     const stop = watch({
       onSnapshot(lines, onlooker) {
-        state = new DashboardState();
+        [state, seesAll] = [new DashboardState(), onlooker.seesAll];
         for (const line of lines) state.apply(line);
-        setLive({ state, viewModel: viewModelOf(state, Date.now()), onlooker });
+        setLive({ state, viewModel: viewModelOf(state, Date.now(), seesAll), onlooker });
         setLoss(undefined);
       },
       onLines(lines) {

@@ -57,7 +57,7 @@ function formatUpdates({ rows }: Group, nowMs: number): string {
   const states = Map.groupBy(rows, ({ is }) => {
     if (is?.heldUpdate !== undefined) return "Waiting to update";
     const failure = is?.rollout?.failure;
-    if (failure === undefined) return "Updating";
+    if (failure === undefined) return is?.awaitsTraffic ? "Waiting for enough requests to judge" : "Updating";
     return failure.templateHash === is?.templateHash ? "Failing to update" : "Rolling back";
   });
   return [...states]

@@ -50,7 +50,9 @@ export function DeploymentPage({ live, row, route }: Props) {
         {application !== undefined && `, part of the ${formatApplication(application)}`}
         <ReleasesLink row={row} />
       </p>
-      <Updates rows={[row]} nowMs={live.viewModel.nowMs} />
+      {(is?.awaitsTraffic === true || !row.problems.some(({ kind }) => kind === "updating")) && (
+        <Updates rows={[row]} nowMs={live.viewModel.nowMs} />
+      )}
       <Problems row={row} volumes={volumeRowsOf(row, live)} />
       <div class="tabs">
         <nav aria-label="Views">
