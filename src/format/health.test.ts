@@ -96,11 +96,6 @@ test.each<[string, string, Given]>([
   ],
   ["requests that fail for a deleted database", "down: db does not exist", [{ ...web, failingPercent: 100 }]],
   ["an expired migration", "serving", [web, db]],
-  [
-    "a stopped optional database",
-    "serving",
-    [{ ...web, labels: { "muster.optional": "db" } }, watched("db", [])],
-  ],
   ["a database in an unlisted namespace", "serving", [{ ...web, after: { "data/db": "ready" } }]],
   [
     "a database that is about to be created",

@@ -60,12 +60,12 @@ export function hasHosts({ programs }: DeploymentSpec): boolean {
 
 /** Returns the services that the spec starts after, or must run beside. */
 export function dependenciesOf(spec: DeploymentSpec): readonly DeploymentName[] {
-  return [...requiredServices(spec, spec.template.labels), ...neighboursOf(spec.place)];
+  return [...requiredServices(spec), ...neighboursOf(spec.place)];
 }
 
 /** Returns the services without which the deployment does not serve: those in `after`, and its verifiers. */
 export function servicesNeededBy(spec: DeploymentSpec): readonly DeploymentName[] {
-  return [...new Set([...requiredServices(spec, spec.template.labels), ...verifiersOf(spec)])];
+  return [...new Set([...requiredServices(spec), ...verifiersOf(spec)])];
 }
 
 function isActive({ spec, view }: Subject): boolean {

@@ -13,16 +13,13 @@ export type DependencyCondition = (typeof dependencyConditions)[number];
 /** The required condition of each deployment, sorted by name. */
 export type Dependencies = Readonly<Record<DeploymentName, DependencyCondition>>;
 
-/** Lists the deployments of the same namespace that only order the start, separated by commas. */
-export const optionalLabel = "muster.optional";
-
-/** Returns the deployments in `after` that must keep running: neither awaited tasks nor optional dependencies. */
-export function requiredServices(
-  { namespace, after = {} }: { readonly namespace: string; readonly after?: Dependencies },
-  labels: Readonly<Record<string, string>>,
-): readonly DeploymentName[] {
-  const optional = labels[optionalLabel]?.split(",").map((name) => `${namespace}/${name}`) ?? [];
-  return Object.keys(after).filter((name) => after[name] !== "ended" && !optional.includes(name));
+/** Returns the deployments in `after` that must keep running, which excludes awaited tasks. */
+export function requiredServices({
+  after = {},
+}: {
+  readonly after?: Dependencies;
+}): readonly DeploymentName[] {
+  return Object.keys(after).filter((name) => after[name] !== "ended");
 }
 
 /** Maximum number of dependencies per spec. */

@@ -224,7 +224,7 @@ export function dependencyNames({ view }: HealthInput): readonly DeploymentName[
   if (view === undefined) return [];
   const { awaits = {}, namespace, outline } = view;
   return [
-    ...requiredServices(view, view.labels),
+    ...requiredServices(view),
     ...Object.keys(awaits),
     ...(outline.heldVolumes ?? []).map((volume) => `${namespace}/${holderNameOf(volume)}`),
   ];
@@ -241,7 +241,7 @@ function neededVerifiers({ name, view, health }: RatedDeployment): readonly Depl
 
 /** Omits the dependencies that the first start still awaits, because an apply may be about to create them. */
 function startedAfter({ view }: HealthInput): readonly DeploymentName[] {
-  return view ? requiredServices(view, view.labels).filter((name) => view.awaits?.[name] === undefined) : [];
+  return view ? requiredServices(view).filter((name) => view.awaits?.[name] === undefined) : [];
 }
 
 export function blockedHealth(name: DeploymentName, blocker?: Health["blocker"]): Health {

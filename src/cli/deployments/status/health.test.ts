@@ -53,15 +53,21 @@ test("ps and inspect show a ready service as down while its database is stopped"
 const project = `name: acme
 services:
   api: { image: web, depends_on: { db: { condition: service_started }, cache: { required: false } } }
-  cache: { image: web }
+  cache: { image: web, profiles: [cached] }
   db: { image: web }
   web: { image: web, depends_on: [api] }`;
 
 test("the services of a Compose project are down after the deletion of a required dependency", async () => {
   const node = await createMemoryNode();
   try {
-    expect(await node.muster("apply -f - --wait", project)).toMatchObject({ code: 0 });
-    await node.muster("delete acme/cache --wait");
+    expect(await node.muster("apply -f - --profile cached --wait", project)).toMatchObject({ code: 0 });
+    const templateOfApi = async () =>
+      JSON.parse((await node.muster("inspect acme/api --json")).out).templateHash;
+    const template = await templateOfApi();
+    await node.muster("apply -f - --wait", project);
+    expect(await node.muster("delete acme/cache --wait")).toMatchObject({ code: 0 });
+    await node.muster("apply -f - --wait", project.replace(", cache: { required: false }", ""));
+    expect(await templateOfApi()).toBe(template);
     expect((await node.muster("ps -n acme")).out).toMatch(/^NAMESPACE.*\n(acme .* ok\n){3}$/);
 
     await node.muster("delete acme/db --yes --wait");

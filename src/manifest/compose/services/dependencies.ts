@@ -1,9 +1,7 @@
 /** Translates `depends_on` and `links` into startup dependencies, for the manifest field `after`. */
-import { labelOf } from "../../../model/deployment/dns-label.ts";
-import { optionalLabel, type DependencyCondition } from "../../../model/deployment/start-order.ts";
+import type { DependencyCondition } from "../../../model/deployment/start-order.ts";
 import { describe } from "../../validation/check.ts";
 import { expectFlag, expectKeys, expectMap, expectText, expectTexts } from "../files/expect.ts";
-import type { DraftValue } from "./draft.ts";
 import { readinessOf } from "./health.ts";
 import type { Project } from "../files/project.ts";
 import { Report } from "../files/report.ts";
@@ -32,20 +30,6 @@ export function dependenciesOf(
     if (checkDependencyExists(need, name, project, report) && !needs.has(need.service))
       needs.set(need.service, need);
   return [...needs.values()];
-}
-
-/** Returns the label that names the dependencies with `required: false`. Profiles do not change it, and so restart nothing. */
-export function optionalLabelOf(service: MapTree): readonly (readonly [string, DraftValue])[] {
-  const from = memberOf(service, "depends_on");
-  if (from?.kind !== "map") return [];
-  const optional = [...from.entries].filter(
-    ([, { value }]) => textOf(memberOf(value, "required")) === "false",
-  );
-  const value = optional
-    .map(([name]) => labelOf(name))
-    .toSorted()
-    .join();
-  return value === "" ? [] : [[optionalLabel, { value, from }]];
 }
 
 function conditionsOf(tree: Tree | undefined, project: Project, report: Report): readonly Dependency[] {

@@ -5,7 +5,6 @@ import { notedKeys, refusedKeys } from "../../validation/not-supported.ts";
 import { toManifestDuration } from "../amounts.ts";
 import { imageOf } from "./image.ts";
 import { labelsOf, restartOf, setDeploy, setRestart } from "./deploy/deploy.ts";
-import { optionalLabelOf } from "./dependencies.ts";
 import { Draft } from "./draft.ts";
 import { expectText, remarkIgnored } from "../files/expect.ts";
 import { readinessOf } from "./health.ts";
@@ -60,7 +59,7 @@ export function draftOf(name: string, service: MapTree, context: ServiceContext)
   const restart = restartOf(service, report);
   if (isJob(service)) setJob(service, restart, draft, report);
   else setRestart(restart, draft);
-  draft.setMap("labels", new Map([...labelsOf(service, report), ...optionalLabelOf(service)]));
+  draft.setMap("labels", labelsOf(service, report));
   const variables = variablesOf(service, context);
   setDevices(service, variables, draft, report);
   setNetwork(service, project, draft, report);

@@ -168,7 +168,7 @@ web.healthcheck:
 web.depends_on.db:
   with: { web.depends_on: { db: { condition: service_started } } }
   condition: [spec, service_healthy]
-  required: [spec, false]
+  required: [note, false]
   restart: [note, true]
 web.env_file.0:
   with: { web.env_file: [{ path: a.env }] }
