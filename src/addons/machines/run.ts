@@ -9,7 +9,7 @@ import { poll } from "../../client/waiting/wait.ts";
 import { defined } from "../../model/assert.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { countsAsEditor, hasRoleIn } from "../../model/permissions/caller.ts";
+import { editorOf } from "../../model/permissions/earlier-holders.ts";
 import { isFinished } from "../../model/storage/snapshot.ts";
 import type { RunContext } from "../addon.ts";
 import { nodesWithoutData } from "./capacity.ts";
@@ -108,10 +108,7 @@ export function portsOf(
       ).includes(node);
     },
     async invite(name) {
-      const editor = (await client.access()).access.find(
-        (one) => countsAsEditor(one) && hasRoleIn(one, "deployer", self.namespace),
-      );
-      if (editor !== undefined)
+      if (editorOf(self.namespace, (await client.access()).access) !== undefined)
         throw new Error(
           `an editor of the namespace ${self.namespace} could read the invite through the hook; see muster access ls`,
         );

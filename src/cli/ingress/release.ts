@@ -2,6 +2,7 @@
  * `muster ingress release`. After a namespace stops declaring a host name, the name stays reserved for that
  * namespace during a grace period. This command ends the reservation early.
  */
+import { requireRole } from "../../applying/deployments/permission-check.ts";
 import { claimsOfSpec } from "../../model/ingress/claims.ts";
 import { wildcardOver, type Owners } from "../../model/ingress/owners.ts";
 import { parseHost } from "../../model/ingress/site-values.ts";
@@ -28,8 +29,7 @@ export function registerRelease(ingress: ReturnType<typeof ingressParent>, conte
       const flags = command.optsWithGlobals();
       const hosts = [...new Set(typed.map(hostOf))];
       const client = connect(flags, context);
-      if ((await client.self()).role !== "operator")
-        throw new ProblemError({ code: "forbidden", message: "only an operator can release a host name" });
+      await requireRole(client, "operator", "releasing a host name");
       const views = await client.deployments(undefined);
       let released: readonly { readonly host: string; readonly namespace: string }[] = [];
       await new OwnersStore(client.stores, ingressKey).update((owners) => {

@@ -1,6 +1,6 @@
 /** Redaction for viewers: hides the parts of a spec that may contain passwords. */
 import type { Probe, ProbeAction, Probes, Hook } from "../container/probe.ts";
-import { passwordHashes } from "./password-hash.ts";
+import { withoutHashes } from "./password-hash.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 import { withRemoteOptions } from "../storage/remote-volume.ts";
 
@@ -14,18 +14,17 @@ export const otherDeployment = "a deployment of another namespace";
 
 const hide: Change = () => withheld;
 
-/** Applies `change` to the private texts, and `changeHash` to the matches of `hashes` in `programs` and `labels`. */
+/** Applies `change` to the private texts, and `changeHashes` to `programs` and `labels`. */
 export function withheldSpec(
   spec: DeploymentSpec,
   change = hide,
-  changeHash = hide,
-  hashes?: RegExp,
+  changeHashes = withheldHashes,
 ): DeploymentSpec {
-  const template = withPrivateTexts(spec.template, change);
+  const { labels, programs } = changeHashes({ labels: spec.template.labels, programs: spec.programs });
   return {
     ...spec,
-    ...(spec.programs === undefined ? {} : { programs: withheldHashes(spec.programs, changeHash, hashes) }),
-    template: { ...template, labels: withheldHashes(template.labels, changeHash, hashes) },
+    ...(programs && { programs }),
+    template: { ...withPrivateTexts(spec.template, change), labels },
   };
 }
 
@@ -33,8 +32,8 @@ export function withheldSpec(
  * Redacts password hashes in `programs` and `labels`, where basic authentication for proxies is configured.
  * Everything else in those fields is public.
  */
-export function withheldHashes<Plain>(value: Plain, change = hide, hashes = passwordHashes): Plain {
-  return JSON.parse(JSON.stringify(value).replace(hashes, change));
+export function withheldHashes<Plain>(value: Plain): Plain {
+  return JSON.parse(withoutHashes(JSON.stringify(value), withheld));
 }
 
 export function hasWithheld({ template, programs = {} }: DeploymentSpec): boolean {
@@ -50,23 +49,20 @@ type Change = (text: string) => string;
 
 function withPrivateTexts(original: ReplicaTemplate, change: Change): ReplicaTemplate {
   const template = withRemoteOptions(original, change);
+  const mapContent = <T extends { content: string }>(one: T): T => ({ ...one, content: change(one.content) });
   return {
     ...template,
     ...(template.document === undefined ? {} : { document: change(template.document) }),
     initContainers: template.initContainers.map((one) => mapContainerTexts(one, change)),
     containers: template.containers.map((one) => mapContainerTexts(one, change)),
-    ...(template.ownConfigs === undefined
-      ? {}
-      : { ownConfigs: template.ownConfigs.map((one) => ({ ...one, content: change(one.content) })) }),
+    ...(template.ownConfigs && { ownConfigs: template.ownConfigs.map(mapContent) }),
     ...(template.configSets && {
       configSets: template.configSets.map(({ name, entries }) => ({
         name,
         entries: entries.map((one) => (one.text === undefined ? one : { ...one, text: change(one.text) })),
       })),
     }),
-    ...(template.configs === undefined
-      ? {}
-      : { configs: template.configs.map((copy) => ({ ...copy, content: change(copy.content) })) }),
+    ...(template.configs && { configs: template.configs.map(mapContent) }),
   };
 }
 
@@ -76,9 +72,7 @@ function mapContainerTexts(container: ContainerTemplate, change: Change): Contai
     ...container,
     ...(entrypoint === undefined ? {} : { entrypoint: mapArguments(entrypoint, change) }),
     ...(command === undefined ? {} : { command: mapArguments(command, change) }),
-    env: Object.fromEntries(
-      Object.entries(env).map(([name, value]) => [name, typeof value === "string" ? change(value) : value]),
-    ),
+    env: mapValues(env, (value) => (typeof value === "string" ? change(value) : value)),
     files: files.map((file) =>
       file.content === undefined ? file : { ...file, content: change(file.content) },
     ),
@@ -110,6 +104,9 @@ function mapArguments(args: readonly string[], change: Change): readonly string[
   return (change === hide ? args.slice(0, 1) : args).map(change);
 }
 
-function mapValues(values: Readonly<Record<string, string>>, change: Change): Record<string, string> {
-  return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, change(value)]));
+export function mapValues<T>(
+  map: Readonly<Record<string, T>>,
+  change: (value: T, key: string) => T,
+): Record<string, T> {
+  return Object.fromEntries(Object.entries(map).map(([key, value]) => [key, change(value, key)]));
 }

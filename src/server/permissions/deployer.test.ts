@@ -8,6 +8,7 @@ import { runAgainst } from "../../cli/testing/cli-harness.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { outdatedRunsName } from "../../model/deployment/release.ts";
 import { mainContainer } from "../../model/deployment/template.ts";
+import { withHosts } from "../../model/ingress/claims.ts";
 import { rootCaller } from "../../model/permissions/caller.ts";
 import { outdateJobs } from "../../applying/deployments/outdated-jobs.ts";
 import { endpoints } from "../routes.ts";
@@ -123,21 +124,24 @@ test("--atomic undoes a deployer's failed release", async () => {
 });
 
 test("a deployer's Compose project runs its migration once for each version, and after a restore", async () => {
-  const { namespace, view } = project();
+  const { namespace, run, view } = project();
+  await run(editor, "secret set db-password", "hunter");
   const file = join(node.directory, "compose.yaml");
   const apply = async (version: number): Promise<string> => {
     const [environment, secrets] = [{ KEY: `hunter${version}` }, ["key"]];
     const services = {
-      db: { image: "web", environment: { KEY: "hunter" }, volumes: ["data:/data"] },
+      db: { image: "web", environment: { KEY: "hunter", PW: "${DB_PASSWORD}" }, volumes: ["data:/data"] },
       migrate: { image: "job", environment, secrets, depends_on: ["db"] },
       web: {
         ...{ image: "web", environment, secrets, configs: ["conf"] },
+        "x-muster-hosts": [{ host: "compose.example.org", port: 80 }],
         depends_on: { migrate: { condition: "service_completed_successfully" } },
       },
     };
     const sources = { secrets: { key: { environment: "KEY" } }, configs: { conf: { content: "hunter" } } };
-    writeFileSync(file, JSON.stringify({ name: namespace, services, volumes: { data: {} }, ...sources }));
-    const words = ["apply", "-f", file, "--atomic"];
+    const top = { name: namespace, "x-muster-secrets": ["DB_PASSWORD"], volumes: { data: {} } };
+    writeFileSync(file, JSON.stringify({ ...top, services, ...sources }));
+    const words = ["apply", "-f", file, "--atomic", "--prune"];
     const { code, out, errors } = await runAgainst(ci.socketPath, words, "", { env: { KEY: "hunter" } });
     expect(code, out + errors).toBe(0);
     return (await view("migrate")).templateHash;
@@ -150,6 +154,9 @@ test("a deployer's Compose project runs its migration once for each version, and
   await outdateJobs(root.client, { namespace, name: "db" });
   const third = await apply(2);
   expect([third === second, await apply(2)]).toEqual([false, third]);
+  await apply(3);
+  expect(await run(ci, `rollout undo --application ${namespace} --wait`)).toStartWith("0 ");
+  expect(mainContainer((await view()).spec.template).env["KEY"]).toBe("hunter2");
 });
 
 test("no response to a deployer has a private value, a sealed one or an unkeyed hash", async () => {
@@ -197,6 +204,27 @@ test("a mask is valid only for a deployer, and only in a private field of its ow
   const files = [{ path: "/key", content: mask, binary: true, mode: 0o644 }];
   const refusal = await ci.client.sealed({ ...spec, template: withMain({ files }) }).then(() => "", String);
   expect([refusal === "", refusal.includes("hunter")]).toEqual([false, false]);
+});
+
+test("a password hash moves with its host, but not into a header or a label, which could show it", async () => {
+  const { namespace, apply } = project();
+  await apply(editor, `${web(1)}---\n{ name: other, image: web, ports: [80] }`);
+  const specOf = async (name: string) => (await ci.client.inspect({ namespace, name })).spec;
+  const [line = ""] = /ann:[\w-]+/.exec(JSON.stringify(await specOf("web"))) ?? [];
+  const other = await specOf("other");
+  const withHost = (fields: object) => withHosts(other, [{ host: "b.example.org", port: 80, ...fields }]);
+  expect(JSON.stringify(await ci.client.sealed(withHost({ users: [line] })))).toContain(line);
+  for (const moved of [
+    withHost({ headers: { users: line } }),
+    { ...other, template: { ...other.template, labels: { users: line } } },
+  ])
+    await expect(ci.client.sealed(moved)).rejects.toThrow("in place of values");
+});
+
+test("a deployer of all namespaces gets only a viewer's placeholders for the add-ons", async () => {
+  await root.muster("-n muster apply -f -", "{ name: addon, image: web, command: [serve, hunter] }");
+  const { spec } = await ci.client.inspect({ namespace: "muster", name: "addon" });
+  expect(mainContainer(spec.template).command).toEqual(["muster-withheld"]);
 });
 
 test("a deployer's command that enters, reveals or deletes is refused before its first write", async () => {

@@ -6,7 +6,9 @@
 import * as v from "valibot";
 import { sealedPrefix } from "../../model/container/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
-import { withheld, withheldSpec } from "../../model/permissions/redaction.ts";
+import { isMap } from "../../model/is-map.ts";
+import { passwordHashes } from "../../model/permissions/password-hash.ts";
+import { mapValues, withheld, withheldHashes, withheldSpec } from "../../model/permissions/redaction.ts";
 import type { DocumentSpec } from "../../model/storage/document.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 
@@ -25,9 +27,18 @@ export function mapSpec(to: Direction, seal: Keys["seal"], spec: DeploymentSpec)
     const sealed = text.replace(prefix, sealedPrefix);
     return text.startsWith(prefix) && seal.isSealedFor(sealed, place) ? (seal.open(sealed) ?? text) : text;
   };
-  // Password hashes belong to the namespace, because they move to another deployment with their host.
-  const hashes = to === "mask" ? undefined : maskPattern;
-  return withheldSpec(spec, at(`mask ${deploymentName(spec)}`), at(`mask ${spec.namespace}`), hashes);
+  // A password hash may move to another deployment with its host. Another field, such as a header, could show it.
+  const mapHashes = (value: unknown, place: string): unknown => {
+    if (typeof value === "string")
+      return value.replace(to === "mask" ? passwordHashes : maskPattern, at(place));
+    if (Array.isArray(value)) return value.map((one) => mapHashes(one, place));
+    return isMap(value) ? mapValues(value, (one, key) => mapHashes(one, place + JSON.stringify(key))) : value;
+  };
+  return withheldSpec(spec, at(`mask ${deploymentName(spec)}`), <T>(fields: T) => {
+    const mapped = mapHashes(fields, `mask ${spec.namespace} `) as T;
+    // A hash in a key gets no mask.
+    return to === "mask" ? withheldHashes(mapped) : mapped;
+  });
 }
 
 /** Returns the JSON of a declaration with its masks decrypted, unless a validation error could then quote a value. */
@@ -49,7 +60,7 @@ export function hashMapper(to: Direction, keys: Pick<Keys, "keyedHash">, namespa
     const halves = [hash.slice(0, hash.length >> 1), hash.slice(hash.length >> 1)];
     for (const round of to === "mask" ? [0, 1, 2, 3] : [3, 2, 1, 0]) {
       const [half = "", other] = round % 2 === 0 ? halves : halves.toReversed();
-      const pad = keys.keyedHash(`${namespace} ${round} ${other}`).slice(0, half.length);
+      const pad = keys.keyedHash(`mask ${namespace} ${round} ${other}`).slice(0, half.length);
       if (pad === "") return "";
       halves[round % 2] = (BigInt(`0x${half}`) ^ BigInt(`0x${pad}`)).toString(16).padStart(half.length, "0");
     }

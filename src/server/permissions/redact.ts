@@ -12,7 +12,7 @@ import {
   systemNamespace,
   type Caller,
 } from "../../model/permissions/caller.ts";
-import { withheld, withheldHashes, withheldSpec } from "../../model/permissions/redaction.ts";
+import { mapValues, withheld, withheldHashes, withheldSpec } from "../../model/permissions/redaction.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { isMap } from "../../model/is-map.ts";
 import { redactQuotaUsers } from "../../format/quota.ts";
@@ -82,8 +82,8 @@ function redactedValue(outer: Reader, value: unknown): unknown {
  */
 function redactedSpec(reader: Reader, spec: DeploymentSpec): DeploymentSpec {
   const { seal } = reader.keys;
-  const hidden = () =>
-    seal && reader.caller.role === "deployer" ? mapSpec("mask", seal, spec) : withheldSpec(spec);
+  const mayDeploy = hasRoleIn(reader.caller, "deployer", spec.namespace);
+  const hidden = () => (seal && mayDeploy ? mapSpec("mask", seal, spec) : withheldSpec(spec));
   const shown = reader.seesPasswords ? spec : reader.keyed(hidden(), podDigestPattern);
   const configs = shown.template.configs?.map(({ declined, ...copy }) =>
     declined === undefined
@@ -113,7 +113,7 @@ function redactedField(reader: Reader, field: string, value: unknown): unknown {
  * one placeholder, so that its length is hidden too.
  */
 function withheldValue(field: string, value: unknown): unknown {
-  if (isMap(value)) return mapValues(value, () => withheld);
+  if (isMap(value)) return mapValues<unknown>(value, () => withheld);
   if (!Array.isArray(value)) return withheld;
   if (field !== "env") return value.slice(0, 1).map(() => withheld);
   return value.map((line) => String(line).replace(/=[^]*/, `=${withheld}`));
@@ -134,11 +134,4 @@ function namespaceOf({ namespace, deployment }: Readonly<Record<string, unknown>
 
 function isSpec(value: object): value is DeploymentSpec {
   return "template" in value && isMap(value.template) && Array.isArray(value.template["containers"]);
-}
-
-function mapValues(
-  record: Readonly<Record<string, unknown>>,
-  change: (value: unknown, field: string) => unknown,
-): Record<string, unknown> {
-  return Object.fromEntries(Object.entries(record).map(([field, value]) => [field, change(value, field)]));
 }
