@@ -2,6 +2,7 @@
 import type { DeploymentName } from "../../model/ids.ts";
 import {
   latencySamplesMax,
+  sumOf,
   type AddressedTrafficReport,
   type RequestCounts,
 } from "../../model/ingress/traffic.ts";
@@ -19,10 +20,6 @@ interface Tally extends RequestCounts {
 
 const pathOf = ({ backend, name }: ServerState): string => `${backend}/${name}`;
 const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
-const totalOf = (all: readonly RequestCounts[]): RequestCounts => ({
-  requests: sum(all.map(({ requests }) => requests)),
-  errors: sum(all.map(({ errors }) => errors)),
-});
 
 export class TrafficCounter {
   #worker: number | undefined;
@@ -49,9 +46,9 @@ export class TrafficCounter {
     const samples = byDeployment.size === 0 ? undefined : await latencies().catch(() => undefined);
     return [...byDeployment].map(([deployment, tallies]) => ({
       deployment,
-      ...totalOf(tallies),
+      ...sumOf(tallies),
       replicas: [...Map.groupBy(tallies, ({ instance }) => instance)].flatMap(([instance, own]) =>
-        instance === undefined ? [] : { instance, ...totalOf(own) },
+        instance === undefined ? [] : { instance, ...sumOf(own) },
       ),
       latenciesMs: drawSamples(tallies, samples),
     }));
@@ -88,13 +85,13 @@ export class TrafficCounter {
   #add(tally: Tally): void {
     const key = `${tally.deployment} ${tally.path}`;
     const earlier = this.#tallies.get(key);
-    this.#tallies.set(key, earlier ? { ...tally, ...totalOf([earlier, tally]) } : tally);
+    this.#tallies.set(key, earlier ? { ...tally, ...sumOf([earlier, tally]) } : tally);
   }
 }
 
 /** Each server contributes in proportion to its requests, because sites differ in their sampling rates. */
 function drawSamples(tallies: readonly Tally[], samples: Latencies | undefined): readonly number[] {
-  const share = Math.min(1, latencySamplesMax / totalOf(tallies).requests);
+  const share = Math.min(1, latencySamplesMax / sumOf(tallies).requests);
   let owed = Math.random();
   return tallies.flatMap(({ path, requests }) => {
     const own = samples?.get(path) ?? [];

@@ -55,15 +55,20 @@ export interface CohortSetup {
 }
 
 /** The parts of a deployment's status that only the leader's memory has. */
-export interface LeaderFacts {
+export interface LeaderFacts extends WatchedFacts {
   /** Mean CPU load over the last minute, for a deployment with `scale` that has samples. */
   readonly loadPercent?: number | undefined;
   readonly traffic?: Traffic | undefined;
-  readonly failingPercent?: number | undefined;
   readonly imageCopies?: ImageCopies | undefined;
-  readonly isOnFirstTrial?: boolean;
-  readonly awaitsTraffic?: true | undefined;
   readonly trialsLeftMs?: ReadonlyMap<PromiseId, number>;
+}
+
+/** The facts that change rarely enough for a watch. */
+export interface WatchedFacts {
+  readonly isOnFirstTrial?: boolean;
+  readonly failingPercent?: number | undefined;
+  readonly awaitsTraffic?: true | undefined;
+  /** The reason why a job or a run-once replica waits. */
   readonly wait?: RunWait | undefined;
 }
 
@@ -137,24 +142,15 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return this.#leader?.isSearching ?? false;
   }
 
-  /** Whether this node is the leader, and the deployment's first version has yet to show that it works. */
-  get isOnFirstTrial(): boolean {
-    return this.#state !== undefined && (this.#leader?.trials.isOnFirstTrial(this.#state) ?? false);
-  }
-
-  /** Set while this node is the leader, and the deployment's requests keep failing. */
-  get failingPercent(): number | undefined {
-    return this.#leader?.traffic.failingPercent;
-  }
-
-  /** Set while this node is the leader, and an update waits for the verdict on its requests. */
-  get awaitsTraffic(): true | undefined {
-    return this.#leader?.trials.traffic.verdict.pendingUntil === undefined ? undefined : true;
-  }
-
-  /** The reason why a job or a run-once replica waits. Only the leader knows it. */
-  get wait(): RunWait | undefined {
-    return this.#leader && (this.#leader.jobs.wait ?? this.#awaitedNodes.wait);
+  get watchedFacts(): WatchedFacts {
+    if (this.#leader === undefined || this.#state === undefined) return {};
+    const { trials, traffic, jobs } = this.#leader;
+    return {
+      isOnFirstTrial: trials.isOnFirstTrial(this.#state),
+      failingPercent: traffic.failingPercent,
+      awaitsTraffic: trials.traffic.verdict.pendingUntil === undefined ? undefined : true,
+      wait: jobs.wait ?? this.#awaitedNodes.wait,
+    };
   }
 
   leaderFacts(now: Instant): LeaderFacts {
@@ -162,14 +158,11 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     if (leader === undefined) return {};
     const step = this.#stepOf(now, leader);
     return {
+      ...this.watchedFacts,
       loadPercent: leader.load.loadPercent,
       traffic: leader.traffic.summary(now),
-      failingPercent: this.failingPercent,
       imageCopies: leader.standby.status(step),
-      isOnFirstTrial: this.isOnFirstTrial,
-      awaitsTraffic: this.awaitsTraffic,
       trialsLeftMs: leader.trials.remainingMs(step.state, now),
-      wait: this.wait,
     };
   }
 

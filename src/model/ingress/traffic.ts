@@ -10,6 +10,13 @@ export interface RequestCounts {
   readonly errors: number;
 }
 
+export function sumOf(all: readonly RequestCounts[]): RequestCounts {
+  return {
+    requests: all.reduce((sum, one) => sum + one.requests, 0),
+    errors: all.reduce((sum, one) => sum + one.errors, 0),
+  };
+}
+
 /** One machine's requests to one deployment since its previous report. Without requests, nothing is reported. */
 export interface TrafficReport extends RequestCounts {
   /** The part of the totals that went to each replica, by the `instance` of its route. */

@@ -9,7 +9,7 @@
  */
 import { errorMessage } from "../../model/error-message.ts";
 import { LockClaims } from "./leader/lock-claims.ts";
-import { CohortMachine, type LeaderFacts } from "../../core/cohort/machine.ts";
+import { CohortMachine, type LeaderFacts, type WatchedFacts } from "../../core/cohort/machine.ts";
 import { changesIn, lacksAny } from "../../core/cohort/lineages/discarded-changes.ts";
 import type { UserChange } from "../../core/cohort/log/commands.ts";
 import type { CohortEffect, CohortInput, Members } from "../../core/cohort/messages.ts";
@@ -285,20 +285,8 @@ export class CohortMember {
     return this.#cohort.state;
   }
 
-  get isOnFirstTrial(): boolean {
-    return this.#cohort.isOnFirstTrial;
-  }
-
-  get wait(): LeaderFacts["wait"] {
-    return this.#cohort.wait;
-  }
-
-  get failingPercent(): number | undefined {
-    return this.#cohort.failingPercent;
-  }
-
-  get awaitsTraffic(): true | undefined {
-    return this.#cohort.awaitsTraffic;
+  get watchedFacts(): WatchedFacts {
+    return this.#cohort.watchedFacts;
   }
 
   get leaderFacts(): LeaderFacts {

@@ -196,7 +196,7 @@ export class EndpointsDriver {
     const states = [...this.#dirty].flatMap((id) => this.#leading.get(id) ?? []);
     this.#dirty.clear();
     const listings = states.map((state) => ({
-      ...listingOf(state, this.#ports.cohortMembers.get(state.group)?.awaitsTraffic),
+      ...listingOf(state, this.#ports.cohortMembers.get(state.group)?.watchedFacts.awaitsTraffic),
       isNewlyCreated: state.stewardTerm === bootstrapTerm,
     }));
     return { kind: "leading", listings };
@@ -296,7 +296,9 @@ export class EndpointsDriver {
     this.#send([to], {
       kind: "hearsay",
       group: id,
-      ...(state === undefined ? {} : { piece: fullUpdateOf(listingOf(state, member?.awaitsTraffic)) }),
+      ...(state === undefined
+        ? {}
+        : { piece: fullUpdateOf(listingOf(state, member?.watchedFacts.awaitsTraffic)) }),
       ...omitUndefined({ steward: leader }),
     });
   }

@@ -2,7 +2,7 @@
  * Pure functions that convert a cohort's state into the status updates and history that watch clients
  * receive.
  */
-import type { LeaderFacts } from "../../core/cohort/machine.ts";
+import type { WatchedFacts } from "../../core/cohort/machine.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { KeptHistory } from "../../core/watch/bookmark.ts";
 import { lineageIn, originOf } from "../../core/watch/position.ts";
@@ -17,9 +17,6 @@ import { deploymentView, type FleetView } from "../cohorts/views/deployment-view
 import { documentViewOf, storedDocumentOf } from "../../model/storage/document-cohort.ts";
 import { versionTag } from "../../model/deployment/spec-version.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
-
-/** The other facts change too often for a watch. */
-type WatchedFacts = Pick<LeaderFacts, "isOnFirstTrial" | "wait" | "failingPercent" | "awaitsTraffic">;
 
 /** Returns a short hash that is the same on all nodes for equal values. */
 export function digestOf(value: object): string {

@@ -179,8 +179,8 @@ export class StatusPublisher {
     const isDeleted = state.status === "deleted";
     const isLeader = member.isCurrentLeader && !isDeleted;
     if (!isLeader && !isDeleted && !(wasLeaderless && isLeaderless(member))) return undefined;
-    const { isOnFirstTrial, wait, failingPercent, awaitsTraffic } = member;
-    const facts = { node: peers.self, isLeader, isOnFirstTrial, wait, failingPercent, awaitsTraffic };
+    const { isOnFirstTrial, wait, failingPercent, awaitsTraffic } = member.watchedFacts;
+    const facts = { node: peers.self, isLeader, ...member.watchedFacts };
     // These facts change the status but not the state.
     const isCacheable = !isOnFirstTrial && (wait ?? failingPercent ?? awaitsTraffic) === undefined;
     const cache = isCacheable ? this.#cache.get(state) : undefined;

@@ -4,11 +4,10 @@ import type { Probe } from "../../../model/container/probe.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import type { UpdatePolicy } from "../../../model/deployment/update-policy.ts";
-import { trafficReportMs } from "../../../model/ingress/traffic.ts";
+import { sumOf, trafficReportMs } from "../../../model/ingress/traffic.ts";
 import { createRng, type Rng } from "../../rng.ts";
 import { instanceOf } from "../endpoints.ts";
 import { isAvailable, isServing, type CohortState } from "../state.ts";
-import { sumOf } from "../traffic/traffic-meter.ts";
 import { Harness, specOf } from "./harness.ts";
 
 export interface Scenario {

@@ -1,9 +1,8 @@
 /** Compares the failed requests of a new version with those of the old one. docs/internals/protocols/traffic.md has the reasons. */
-import type { RequestCounts } from "../../../model/ingress/traffic.ts";
+import { sumOf, type RequestCounts } from "../../../model/ingress/traffic.ts";
 import type { Instant } from "../../machine.ts";
-import { sumOf } from "./traffic-meter.ts";
 
-export interface Pair {
+interface Pair {
   readonly fresh: RequestCounts;
   readonly old: RequestCounts;
 }

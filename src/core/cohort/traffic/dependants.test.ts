@@ -12,7 +12,7 @@ function standingsOf(rate: number, errors: number): ReadonlySet<string | undefin
   });
   const standings = new Set<string | undefined>();
   model.run(60_000, () => {
-    const { version } = endpointsOf(model.state, model.harness.machine.awaitsTraffic);
+    const { version } = endpointsOf(model.state, model.harness.machine.watchedFacts.awaitsTraffic);
     if (model.state.rollout?.isUnderWay) standings.add(version?.failure ? "failed" : version?.standing);
     return false;
   });

@@ -1,5 +1,6 @@
 /** Sums the reports of all ingress machines over the last minute, and notices when requests keep failing. */
 import {
+  sumOf,
   trafficReportMs,
   type RequestCounts,
   type Traffic,
@@ -84,13 +85,6 @@ export class TrafficMeter {
       ...omitUndefined({ medianMs: quantileOf(latencies, 0.5), p95Ms: quantileOf(latencies, 0.95) }),
     };
   }
-}
-
-export function sumOf(all: readonly RequestCounts[]): RequestCounts {
-  return {
-    requests: all.reduce((sum, one) => sum + one.requests, 0),
-    errors: all.reduce((sum, one) => sum + one.errors, 0),
-  };
 }
 
 /** `weighted` has pairs of a value and its weight, in ascending order of the values. */

@@ -4,7 +4,12 @@
  */
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { isCause } from "../../../model/causes/parse.ts";
-import { trafficReportMs, type RequestCounts, type TrafficReport } from "../../../model/ingress/traffic.ts";
+import {
+  sumOf,
+  trafficReportMs,
+  type RequestCounts,
+  type TrafficReport,
+} from "../../../model/ingress/traffic.ts";
 import type { Instant } from "../../machine.ts";
 import { instanceOf } from "../endpoints.ts";
 import { outdatedNodeNames } from "../fleet.ts";
@@ -13,7 +18,6 @@ import { isAvailable, type CohortState, type PromiseRecord } from "../state.ts";
 import type { Observations } from "../versions/observations.ts";
 import { mayFail } from "../versions/versions.ts";
 import { fails, freshOf, passes, type Sample } from "./comparison.ts";
-import { sumOf } from "./traffic-meter.ts";
 
 export interface TrafficVerdict {
   readonly failure?: Cause;
