@@ -22,9 +22,9 @@ import { volumeNodesOf } from "./shared-volumes/volume-nodes.ts";
 import { machineAccessOf } from "../../model/permissions/machine-access.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
 import { documentAliasFields } from "../../model/storage/document-cohort.ts";
-import { withCommonPorts } from "./versions/renumbered-ports.ts";
+import { withCommonPorts, withUnready } from "./versions/renumbered-ports.ts";
 import { isOutdated } from "./versions/kept-versions.ts";
-import { mayFail } from "./versions/versions.ts";
+import { hasFailedByTraffic, mayFail } from "./versions/versions.ts";
 import { trialMsOf } from "../../model/deployment/trial.ts";
 
 /**
@@ -32,7 +32,7 @@ import { trialMsOf } from "../../model/deployment/trial.ts";
  * using them before they stop.
  */
 export function endpointsOf(actual: CohortState, awaitsTraffic = false): DeploymentEndpoints {
-  const state = withCommonPorts(actual);
+  const state = withCommonPorts(withFailedUnready(actual));
   const { deployment, group, epoch, index, declaredMs, spec, status } = state;
   const replicas: ReplicaEndpoint[] = [];
   if (status === "active")
@@ -61,6 +61,14 @@ export function endpointsOf(actual: CohortState, awaitsTraffic = false): Deploym
     ...omitUndefined({ volumeNodes: volumeNodesOf(state) }),
     replicas: replicas.sort((a, b) => a.replica - b.replica),
   };
+}
+
+/** A version that has failed by its requests counts as unready while as many other replicas can take them. */
+function withFailedUnready(state: CohortState): CohortState {
+  if (!hasFailedByTraffic(state.rollout, state.templateHash)) return state;
+  const ready = [...state.promises.values()].filter(isRunning);
+  const failed = ready.filter((one) => one.templateHash === state.templateHash);
+  return 2 * failed.length > ready.length ? state : withUnready(state, (one) => failed.includes(one));
 }
 
 /**

@@ -208,8 +208,9 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       case "load-answer":
         return this.#leader?.load.recordResponse(input.node, input.containers);
       case "traffic":
-        if (this.#state !== undefined) this.#leader?.trials.traffic.record(this.#state, input.report, now);
-        return this.#leader?.traffic.record(input.report, now);
+        if (this.#leader === undefined || this.#state === undefined || this.#fleet === undefined) return;
+        this.#leader.trials.traffic.record({ state: this.#state, fleet: this.#fleet, now }, input.report);
+        return this.#leader.traffic.record(input.report, now);
       case "standby-answer":
         return this.#leader?.standby.handleResponse(input, now);
       case "standby-changed":

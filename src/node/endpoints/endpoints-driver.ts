@@ -196,7 +196,7 @@ export class EndpointsDriver {
     const states = [...this.#dirty].flatMap((id) => this.#leading.get(id) ?? []);
     this.#dirty.clear();
     const listings = states.map((state) => ({
-      ...listingOf(state, this.#ports.cohortMembers.get(state.group)?.watchedFacts.awaitsTraffic),
+      ...listingOf(state, this.#ports.cohortMembers.get(state.group)?.watchedFacts),
       isNewlyCreated: state.stewardTerm === bootstrapTerm,
     }));
     return { kind: "leading", listings };
@@ -296,15 +296,13 @@ export class EndpointsDriver {
     this.#send([to], {
       kind: "hearsay",
       group: id,
-      ...(state === undefined
-        ? {}
-        : { piece: fullUpdateOf(listingOf(state, member?.watchedFacts.awaitsTraffic)) }),
+      ...(state === undefined ? {} : { piece: fullUpdateOf(listingOf(state, member?.watchedFacts)) }),
       ...omitUndefined({ steward: leader }),
     });
   }
 }
 
-function listingOf(state: CohortState, awaitsTraffic: true | undefined): Listing {
+function listingOf(state: CohortState, { awaitsTraffic }: CohortMember["watchedFacts"] = {}): Listing {
   const { founder, status, relations } = state;
   const listing = { endpoints: endpointsOf(state, awaitsTraffic), founder, isOver: status !== "active" };
   return relations?.first === undefined ? listing : { ...listing, first: relations.first };

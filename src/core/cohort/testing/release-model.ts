@@ -19,6 +19,8 @@ export interface Scenario {
   readonly update?: UpdatePolicy;
   /** Requests per second. Times count from the release. */
   readonly rate: (atMs: number) => number;
+  /** Returns whether the ingress machines are too slow to report. Their counts then arrive with the next report. */
+  readonly isSilent?: (atMs: number) => boolean;
   /** The probability that a request fails. `ageMs` is the time since its replica became ready. */
   readonly errors: (request: { isNew: boolean; atMs: number; ageMs: number }) => number;
 }
@@ -163,12 +165,13 @@ export class ReleaseModel {
   }
 
   #report(): void {
+    if (this.#scenario.isSilent?.(this.atMs) === true) return;
     for (const ingress of this.#ingresses.filter(({ dueAt }) => dueAt <= this.harness.now)) {
       const all = [...ingress.counts].map(([instance, counts]) => ({ instance, ...counts }));
       const replicas = all.filter(({ instance }) => instance !== "");
       if (all.length > 0)
         this.harness.feed({ kind: "traffic", report: { ...sumOf(all), replicas, latenciesMs: [] } });
-      ingress.dueAt += trafficReportMs;
+      while (ingress.dueAt <= this.harness.now) ingress.dueAt += trafficReportMs;
       ingress.counts.clear();
     }
   }

@@ -34,9 +34,9 @@ export function passes(samples: readonly Sample[]): boolean {
 
 /** Returns whether the new version clearly fails more requests than the old one. */
 export function fails(samples: readonly Sample[], when: keyof typeof evidenceMin): boolean {
-  const { odds, errors } = evidenceMin[when];
   const pairs = pairsOf(samples);
   const overall = { fresh: freshOf(pairs), old: baselineOf(samples) };
+  const { odds, errors } = evidenceMin[overall.fresh.requests < passing.requests ? "early" : when];
   const firstErrorAt = samples.find(({ fresh }) => fresh.errors > 0)?.at ?? Infinity;
   return (
     overall.fresh.errors * excessOf([overall]) >= errors &&

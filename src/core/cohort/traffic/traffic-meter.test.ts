@@ -9,7 +9,7 @@ function changesOf(errorsAt: (second: number) => number | undefined): number[] {
     const [errors, was] = [errorsAt(second), meter.failingPercent !== undefined];
     if (errors !== undefined)
       meter.record({ requests: 20, errors, replicas: [], latenciesMs: [] }, second * 1_000);
-    meter.advance({ now: second * 1_000 });
+    meter.advance({ state: { rollout: undefined }, now: second * 1_000 });
     if ((meter.failingPercent !== undefined) !== was) changes.push(second);
   }
   return changes;
@@ -30,8 +30,8 @@ test("the figures weigh each machine by its requests, and end a minute after the
   meter.record({ requests: 180, errors: 0, replicas: [], latenciesMs: [4, 6, 8] }, 0);
   meter.record({ requests: 20, errors: 10, replicas: [], latenciesMs: [1_234, 1_240, 1_249] }, 0);
   expect(meter.summary(0)).toEqual({ requestsPerSecond: 100, errorsPerSecond: 5, medianMs: 6, p95Ms: 1_200 });
-  meter.advance({ now: 10_000 });
+  meter.advance({ state: { rollout: undefined }, now: 10_000 });
   expect(meter.deadline()).toBe(60_000);
-  meter.advance({ now: 60_000 });
+  meter.advance({ state: { rollout: undefined }, now: 60_000 });
   expect([meter.summary(60_000), meter.deadline()]).toEqual([undefined, undefined]);
 });

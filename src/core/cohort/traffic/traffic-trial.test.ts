@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import { createRng, type Rng } from "../../rng.ts";
+import { endpointsOf } from "../endpoints.ts";
 import { ReleaseModel, type Scenario } from "../testing/release-model.ts";
 
 const pick = <T>(rng: Rng, ...choices: T[]): T => defined(choices[rng.int(choices.length)], "a choice");
@@ -184,4 +185,56 @@ test("a resumed version with data fails again", () => {
   model.harness.feed({ kind: "request", requestId: "resume", change: { kind: "resume" } });
   expect(failureOf(model)).toBeUndefined();
   expect(failureOf(model.finish())).toContain("against 0 of");
+});
+
+test.each([
+  ["a gap of 10 s", 11_000, {}],
+  ["a gap that outlasts the wait of a watched version", 30_000, { watchMs: 60_000 }],
+])("a broken version does not pass by %s in the reports", (_, toMs, update) => {
+  const isSilent = (atMs: number) => atMs > 750 && atMs < toMs;
+  const model = new ReleaseModel({ ...broken, replicas: 1, hasData: true, machines: 5, isSilent, update });
+  expect(failureOf(model.finish())).toBeDefined();
+});
+
+test("a new leader judges the replicas that still run side by side", () => {
+  const model = new ReleaseModel({ ...broken, rate: () => 6, replicas: 5 }).run(1_500);
+  model.harness.lead();
+  expect(failureOf(model.finish())).toBeDefined();
+});
+
+test("a version that was replaced before its verdict does not excuse the next one", () => {
+  const model = new ReleaseModel({ ...broken, replicas: 1, hasData: true }).run(4_000);
+  expect(failureOf(model)).toBeUndefined();
+  expect(failureOf(model.release("web:3").finish())).toContain("against 0 of");
+});
+
+test("a broken fix is caught after a long pause", () => {
+  const model = new ReleaseModel({ ...broken, rate: () => 5, replicas: 1, hasData: true }).run(900_000);
+  expect(failureOf(model.release("web:3").finish())).toContain("against 0 of");
+});
+
+test("the errors of a replica whose node does not respond are not its version's", () => {
+  const model = new ReleaseModel({ ...broken, replicas: 1, hasData: true }).run(1_500);
+  expect(model.serving).toEqual(["web:2"]);
+  model.harness.feed({ kind: "members", alive: [], suspect: [{ id: "a", name: "a" }], dead: [] });
+  expect(failureOf(model.run(20_000))).toBeUndefined();
+});
+
+test("a paused version gets no connections beside old replicas, until it is resumed", () => {
+  const listed = ({ state }: ReleaseModel) => endpointsOf(state).replicas.map(({ replica }) => replica);
+  const model = new ReleaseModel({ ...broken, update: { onFailure: "wait" } }).finish();
+  expect(listed(model)).toEqual([0, 1]);
+  model.harness.feed({ kind: "request", requestId: "resume", change: { kind: "resume" } });
+  expect(listed(model)).toEqual([0, 1, 2]);
+  expect(listed(new ReleaseModel({ ...broken, replicas: 1, hasData: true }).finish())).toEqual([0]);
+});
+
+test("the problem of failing requests ends with the update that repairs them, and only then", () => {
+  const percentAfter = (errors: Scenario["errors"]) => {
+    const model = new ReleaseModel({ ...broken, replicas: 1, hasData: true, errors }).run(60_000);
+    expect(model.harness.machine.watchedFacts.failingPercent).toBe(100);
+    return model.release("web:3").run(10_000).harness.machine.watchedFacts.failingPercent;
+  };
+  expect(percentAfter(({ isNew, atMs }) => Number(isNew && atMs < 60_000))).toBeUndefined();
+  expect(percentAfter(broken.errors)).toBe(100);
 });

@@ -25,13 +25,15 @@ export function withCommonPorts(state: CohortState): CohortState {
   const [[key, [first]] = ["", []]] = [...groups].toSorted(
     ([a, some], [b, others]) => others.length - some.length || a.length - b.length,
   );
-  // Peers must keep resolving each other's names.
-  const hasPeers = state.spec.aliasMaps?.some(({ each }) => each) === true;
-  const promises = state.promises
-    .entries()
-    .map(([id, one]) => [id, hasPeers || keyOf(one) === key ? one : { ...one, ready: false }] as const);
   const spec = renumbered(state.spec, numbers.get(first?.templateHash ?? "") ?? new Map());
-  return { ...state, spec, promises: new Map(promises) };
+  return { ...withUnready(state, (one) => keyOf(one) !== key), spec };
+}
+
+/** Counts some replicas as unready, unless they are peers, which must keep resolving each other's names. */
+export function withUnready(state: CohortState, isUnready: (one: PromiseRecord) => boolean): CohortState {
+  if (state.spec.aliasMaps?.some(({ each }) => each) === true) return state;
+  const promises = state.promises.values().map((one) => (isUnready(one) ? { ...one, ready: false } : one));
+  return { ...state, promises: new Map(promises.map((one) => [one.id, one])) };
 }
 
 /**

@@ -3,6 +3,7 @@
  * was applied, numbered by the `specVersion` of that change.
  */
 import type { Cause } from "../../../model/causes/cause.ts";
+import { isCause } from "../../../model/causes/parse.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { VersionOutcome } from "../../../model/views.ts";
 import type { Exposure } from "../../../model/network/reach.ts";
@@ -75,6 +76,11 @@ export function lastThatRan(rollout: Rollout | undefined): FormerVersion | undef
 export function mayFail(rollout: Rollout | undefined): boolean {
   const isOpen = rollout?.isUnderWay === true && rollout.isPaused !== true && rollout.failure === undefined;
   return isOpen && lastThatRan(rollout) !== undefined;
+}
+
+/** Returns whether the desired version has failed by its requests, and stays. Its replicas may all be ready. */
+export function hasFailedByTraffic(rollout: Rollout | undefined, templateHash: string): boolean {
+  return rollout?.failure?.templateHash === templateHash && isCause(rollout.failure.cause, "requests-failed");
 }
 
 /** Returns whether this version is being restored because its successor failed. */
