@@ -1,7 +1,7 @@
 import { afterEach, expect, test } from "bun:test";
 import type { AuditQuery } from "../../src/api/audit.ts";
 import { defined } from "../../src/model/assert.ts";
-import { ageMaxMs, recordsMax } from "../../src/node/audit/audit-records.ts";
+import { recordsMax } from "../../src/node/audit/audit-records.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
@@ -62,6 +62,18 @@ test("a record that was made alone survives a restart, and is copied when the ot
   expect(await world.until(() => holders().length === 3, 60_000)).toBe(true);
 });
 
+test("a node that returns with an older disk gets its copies again", async () => {
+  await boot(3);
+  const node = world.node(3);
+  record(world.node(1), "ann");
+  await world.run(1_000);
+  world.powerOff(node);
+  node.disk.records.delete("audit");
+  await world.run(60_000);
+  await world.startAgent(node);
+  expect(await world.until(() => holders().length === 3, 60_000)).toBe(true);
+});
+
 test("a full disk keeps a record in memory and on other nodes, and stores it later", async () => {
   await boot(3);
   const node = world.node(1);
@@ -82,7 +94,7 @@ test("a retry on another node is listed once, and an idle fleet sends no records
   await expectIdle();
 });
 
-test("a flood displaces neither other users' records nor the flooder's other actions, and age removes all", async () => {
+test("a flood displaces neither other users' records nor the flooder's other actions", async () => {
   await boot(3);
   const node = world.node(1);
   for (const user of ["ann", "ci"]) record(node, user);
@@ -96,12 +108,31 @@ test("a flood displaces neither other users' records nor the flooder's other act
   expect([newest.records.length, newest.isTruncated]).toEqual([1_000, true]);
   const older = await list(node, { until: defined(newest.records[0], "a record").atMs });
   expect(older.records.map(({ user, action }) => `${user} ${action}`)).toEqual(["ann delete", "ci delete"]);
+});
 
-  for (const one of world.nodes) one.skewMs += ageMaxMs + 1_000;
-  expect((await list(node)).records).toEqual([]);
-  record(node, "ann");
-  await world.run(100);
-  expect(node.disk.records.get("audit")?.size).toBe(1);
+test("a clock that is wrong by years erases and hides no record", async () => {
+  await boot(1);
+  const node = world.node(1);
+  for (const [user, years] of [
+    ["ann", 0],
+    ["bob", -1],
+    ["eve", 2],
+  ] as const) {
+    node.skewMs = years * 365 * 86_400_000;
+    record(node, user);
+    await world.run(1_000);
+  }
+  expect((await list(node)).records.map(({ user }) => user)).toEqual(["bob", "ann", "eve"]);
+});
+
+test("a repeat is listed once, also across the end of a minute", async () => {
+  await boot(1);
+  const node = world.node(1);
+  for (const _ of [1, 2]) {
+    record(node, "ann", "scale", 0);
+    await world.run(59_999);
+  }
+  expect((await list(node)).records).toHaveLength(1);
 });
 
 test("with partial views, any node lists the records of a lost node", async () => {

@@ -27,14 +27,7 @@ export interface VersionOptions extends WriteOptions {
   readonly pins?: readonly Pin[];
 }
 
-export interface PinnedSpec {
-  readonly spec: DeploymentSpec;
-  readonly pins?: readonly Pin[];
-}
-
 export interface DeclareOptions extends VersionOptions, DeclaredOrder {
-  /** Called before the write, with the spec that it replaces. */
-  readonly onPrepared?: (before: PinnedSpec | undefined, after: PinnedSpec) => void;
   /** Refuse with `already-exists` when the deployment exists (`run`); otherwise update it (`apply`). */
   readonly createOnly: boolean;
   /**

@@ -19,4 +19,6 @@ export interface WriteOptions extends Confinement, WaitingClient {
   readonly requestId: string;
   /** The caller's name, for the history. Defaults to "user". */
   readonly by?: string;
+  /** Called before a write that changes the version, with its description for the audit log. */
+  readonly describe?: ((change: string) => void) | undefined;
 }

@@ -450,6 +450,6 @@ export class Agent implements NodeApi {
     if (!isPartial) directory.liveChanged([...snapshot.alive, ...snapshot.suspect].map(({ id }) => id));
     cohortMembers.news.changed(snapshot);
     recovery.fleetChanged(snapshot);
-    void this.audit.sync();
+    this.audit.sync();
   }
 }

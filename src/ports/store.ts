@@ -39,7 +39,7 @@ export type StoreTable =
    * `kind:key` for a record with a single entry.
    */
   | "directory"
-  /** Audit records of this node and of its neighbours, by time and ID. */
+  /** Audit records of this node and of its neighbours, by minute and ID. */
   | "audit"
   /** The last known fleet members, by node ID, used to rejoin the fleet after a restart. */
   | "members"

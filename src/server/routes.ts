@@ -98,27 +98,22 @@ export function createRoutes(
       const own = observerOf(one, request, caller);
       const findings: Findings = {};
       const ended = (problem?: Problem): void => {
-        const entry = auditEntryOf(
-          { endpoint: one, request, caller, ...findings },
-          problem,
-          parts.api.keyedHash,
-        );
+        const call = { endpoint: one, request, caller, ...findings };
+        const entry = auditEntryOf(call, problem, parts.api.keyedHash);
         if (entry !== undefined) parts.api.audit.record(entry);
         own.ended(problem, entry);
       };
       try {
         rejectUnauthorizedImpersonation(caller, request);
-        const response = await one.serve(
-          {
-            ...parts,
-            endpoints: served,
-            caller: limitedToEditor(caller, request.headers.get(editorHeader)),
-            witness: { ...own, ended },
-            findings,
-          },
-          request,
-          server,
-        );
+        const limited = limitedToEditor(caller, request.headers.get(editorHeader));
+        const context = {
+          ...parts,
+          endpoints: served,
+          caller: limited,
+          witness: { ...own, ended },
+          findings,
+        };
+        const response = await one.serve(context, request, server);
         // `response` is undefined if the request was upgraded to a WebSocket session, which notifies the
         // observer itself.
         if (response !== undefined) ended();

@@ -32,24 +32,10 @@ export function registerAudit(program: Program, context: CliContext): void {
     });
 }
 
-function rowOf({
-  atMs,
-  user,
-  sudoUser,
-  action,
-  target,
-  nodeName,
-  outcome,
-  details,
-}: AuditRecord): readonly string[] {
+function rowOf(record: AuditRecord): readonly string[] {
+  const { atMs, sudoUser, outcome } = record;
   const time = new Date(atMs).toISOString().replace(/\.\d+/, "");
+  const user = sudoUser === undefined ? record.user : `${sudoUser} (sudo)`;
   const result = outcome === "ok" || outcome === "unknown" ? outcome : `failed: ${outcome}`;
-  return [
-    time,
-    sudoUser === undefined ? user : `${sudoUser} (sudo)`,
-    action,
-    target || nodeName,
-    result,
-    details,
-  ];
+  return [time, user, record.action, record.target || record.nodeName, result, record.details];
 }

@@ -12,7 +12,7 @@ afterEach(() => node.close());
 
 test.each([
   ["scale api three", "muster: invalid <replicas>: 'three' is not a whole number"],
-  ["events api --since 10m", "is not a log index such as 12 or 1.12"],
+  ["events api --since 10m", "is not a log index such as 12 or 1.12; muster audit --since"],
   ["cohort api", "next: did you mean muster cohort show api?\n"],
   ["rollback web", "use muster rollout undo NAME"],
   ["cohort ls", "--help lists the commands"],

@@ -4,6 +4,7 @@
  */
 import type * as v from "valibot";
 import type { AuditApi, AuditEntry, AuditRecord } from "../../api/audit.ts";
+import type { Instant } from "../../core/machine.ts";
 import { nearestIds } from "../../core/directory/nearest-nodes.ts";
 import { isUp } from "../../model/fleet/member.ts";
 import { anySelects } from "../../model/permissions/namespace-pattern.ts";
@@ -13,12 +14,13 @@ import { auditMethods, auditRecordSchema } from "../../wire/rpc/audit.ts";
 import type { AgentPorts } from "../agent-ports.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import { unreachableIn } from "../fleet/listings.ts";
+import { ReconcileLoop } from "../turn/reconcile-loop.ts";
 import type { Peers } from "../peers/peers.ts";
 import { readableRecords } from "../turn/stored-records.ts";
 
+/** Age is no limit, because a wrong clock would then erase records. */
 export const recordsMax = 10_000;
-export const ageMaxMs = 90 * 86_400_000;
-/** Records with the same ID count as one within this time. */
+/** Records with the same ID have the same key within a period of this length. */
 const repeatMs = 60_000;
 /** The limit on the records in one message. */
 const batchMax = 1_000;
@@ -31,19 +33,16 @@ export class AuditRecords implements AuditApi {
   /** By key, in the order of arrival. `sequence` increases in that order. */
   readonly #held = new Map<string, { readonly record: AuditRecord; readonly sequence: number }>();
   #sequence = 0;
-  /** This node's own records of the last `repeatMs`, by ID. */
-  readonly #recent = new Map<string, AuditRecord>();
   /** The keys that are either only in `#held` or only in the database. */
   readonly #dirty = new Set<string>();
-  /** For each origin and peer, the last `sequence` that the peer has stored. After a restart, all is sent again. */
+  /** For each peer and origin, the last `sequence` that the peer has stored. After a restart, all is sent again. */
   readonly #cursors = new Map<string, number>();
-  #isSyncing = false;
-  #isSyncDue = false;
-  readonly #closed = new AbortController();
+  readonly #loop: ReconcileLoop;
 
   constructor(ports: Ports, nodeName: string) {
     this.#ports = ports;
     this.#nodeName = nodeName;
+    this.#loop = new ReconcileLoop({ clock: ports.clock, pass: () => this.#pass(), due: () => this.sync() });
     ports.discovery.serve(auditMethods.listAudit, ({ records }) => records.length > 0);
     ports.peers.handle(auditMethods.listAudit, (_from, request) => ({ records: this.#select(request) }));
     ports.peers.handle(auditMethods.copyAudit, (_from, { records }) => this.#add(records).then(() => ({})));
@@ -53,18 +52,18 @@ export class AuditRecords implements AuditApi {
     for (const one of (await readableRecords(this.#ports, "audit", auditRecordSchema)).values())
       this.#hold(one);
     this.#dirty.clear();
+    this.#loop.open();
   }
 
   close(): void {
-    this.#closed.abort();
+    void this.#loop.close();
   }
 
   record(entry: AuditEntry): void {
     const { clock, peers } = this.#ports;
     const record = { ...entry, atMs: Math.floor(clock.wallMs()), node: peers.self, nodeName: this.#nodeName };
-    if (isRepeat(record, this.#recent.get(record.id))) return;
-    this.#recent.set(record.id, record);
-    void this.#add([record]);
+    // The first attempt may be from the end of the previous period.
+    if (!this.#held.has(keyOf({ ...record, atMs: record.atMs - repeatMs }))) void this.#add([record]);
   }
 
   readonly list: AuditApi["list"] = async (query, within) => {
@@ -73,54 +72,50 @@ export class AuditRecords implements AuditApi {
     const limit = Math.max(50, Math.min(batchMax, Math.floor((10 * batchMax) / discovery.estimatedSize())));
     const request = { ...query, ...(within && { within }), limit: limit + 1 };
     const result = await discovery.query(auditMethods.listAudit, request, { timeoutMs: 3_000 });
-    const all = result.rows.flatMap(({ response }) => response.records).toSorted(byTime);
-    const merged = [...new Map(all.map((record) => [keyOf(record), record])).values()];
-    const records: AuditRecord[] = [];
-    // A retry may have reached another node than the first attempt.
-    for (const one of merged.slice(-limit))
-      if (!records.some((other) => isRepeat(one, other))) records.push(one);
+    const all = result.rows.flatMap(({ response }) => response.records);
+    const merged = [...new Map(all.map((record) => [keyOf(record), record])).values()].toSorted(byTime);
     const unreachable = [...unreachableIn(result), ...(result.isTruncated ? ["further nodes"] : [])];
-    return { records, isTruncated: merged.length > limit, unreachable };
+    return { records: merged.slice(-limit), isTruncated: merged.length > limit, unreachable };
   };
 
   /** Stores and sends the records that a holder lacks. Call it when the fleet's members change. */
-  async sync(): Promise<void> {
-    this.#isSyncDue = this.#held.size > 0;
-    if (this.#isSyncing) return;
-    this.#isSyncing = true;
-    while (this.#isSyncDue && !this.#closed.signal.aborted) {
-      this.#isSyncDue = false;
-      this.#prune();
-      const steps = await Promise.allSettled([this.#save(), ...this.#send()]);
-      const hasFailed = steps.some(({ status }) => status === "rejected");
-      this.#isSyncDue ||= hasFailed;
-      // A pass reads all records, so a flood of requests must not cause one for each.
-      await pause(this.#ports.clock, hasFailed ? 1_000 : 100, this.#closed.signal);
-    }
-    this.#isSyncing = false;
+  sync(): void {
+    void this.#loop.changed();
+  }
+
+  async #pass(): Promise<Instant> {
+    const { clock } = this.#ports;
+    if (this.#held.size === 0) return Infinity;
+    this.#prune();
+    const steps = await Promise.allSettled([this.#save(), ...this.#send()]);
+    // A pass reads all records, so a flood of requests must not cause one for each.
+    await pause(clock, 100);
+    return steps.some(({ status }) => status === "rejected") ? clock.now() + 1_000 : Infinity;
   }
 
   *#send(): Generator<Promise<void>> {
     const { discovery, peers } = this.#ports;
     const able = discovery.sample().filter((one) => isUp(one) && one.meta.protocolVersions[1] >= 7);
     const ids = able.map(({ id }) => id).toSorted();
+    // A peer may return with an older disk.
+    for (const key of this.#cursors.keys())
+      if (!ids.some((id) => key.startsWith(id))) this.#cursors.delete(key);
     for (const [origin, held] of Map.groupBy(this.#held.values(), ({ record }) => record.node))
       for (const peer of nearestIds(origin, ids, 3).filter((id) => id !== peers.self)) {
-        const cursor = this.#cursors.get(origin + peer) ?? 0;
+        const cursor = this.#cursors.get(peer + origin) ?? 0;
         const batch = held.filter(({ sequence }) => sequence > cursor).slice(0, batchMax);
         if (batch.length === 0) continue;
         yield peers.call(peer, auditMethods.copyAudit, { records: batch.map(recordOf) }, 2_000).then(() => {
-          this.#cursors.set(origin + peer, batch.at(-1)?.sequence ?? cursor);
-          this.#isSyncDue ||= batch.length === batchMax;
+          this.#cursors.set(peer + origin, batch.at(-1)?.sequence ?? cursor);
+          if (batch.length === batchMax) this.sync();
         });
       }
   }
 
   async #add(records: readonly AuditRecord[]): Promise<void> {
     for (const record of records) this.#hold(record);
-    const saved = this.#save();
-    void this.sync();
-    await saved.catch(() => void this.sync());
+    this.sync();
+    await this.#save().catch(() => this.sync());
   }
 
   #hold(record: AuditRecord): void {
@@ -133,18 +128,13 @@ export class AuditRecords implements AuditApi {
     if (!this.#dirty.delete(key)) this.#dirty.add(key);
   }
 
-  /** Enforces the limits on age and count. */
   #prune(): void {
-    const nowMs = this.#ports.clock.wallMs();
-    const remove = (record: AuditRecord) =>
-      this.#held.delete(keyOf(record)) && this.#toggleDirty(keyOf(record));
-    for (const [id, { atMs }] of this.#recent) if (atMs < nowMs - repeatMs) this.#recent.delete(id);
-    for (const { record } of this.#held.values()) if (record.atMs < nowMs - ageMaxMs) remove(record);
     while (this.#held.size > recordsMax) {
       // A flood displaces only its own kind of record. A namespace's programs count as one user.
       const ofUser = largestGroup(this.#held.values().map(recordOf), ({ user }) => user.replace(/\/.*/, "/"));
       const flood = largestGroup(ofUser, ({ action, outcome }) => `${action} ${outcome}`).toSorted(byTime);
-      for (const record of flood.slice(0, Math.ceil(flood.length / 20))) remove(record);
+      for (const key of flood.slice(0, Math.ceil(flood.length / 20)).map(keyOf))
+        if (this.#held.delete(key)) this.#toggleDirty(key);
     }
   }
 
@@ -168,9 +158,8 @@ export class AuditRecords implements AuditApi {
 
   #select(request: v.InferOutput<typeof auditMethods.listAudit.request>): readonly AuditRecord[] {
     const { since = 0, until = Infinity, user, namespace, within, limit } = request;
-    const oldestMs = Math.max(since, this.#ports.clock.wallMs() - ageMaxMs);
     const matches = (one: AuditRecord): boolean =>
-      one.atMs >= oldestMs &&
+      one.atMs >= since &&
       one.atMs < until &&
       (user === undefined || user === one.user || user === one.sudoUser) &&
       (namespace === undefined || namespace === one.namespace) &&
@@ -179,11 +168,9 @@ export class AuditRecords implements AuditApi {
   }
 }
 
-const keyOf = ({ atMs, id }: AuditRecord): string => `${atMs} ${id}`;
+const keyOf = ({ atMs, id }: AuditRecord): string => `${Math.floor(atMs / repeatMs)} ${id}`;
 const byTime = (a: AuditRecord, b: AuditRecord): number => a.atMs - b.atMs;
 const recordOf = ({ record }: { readonly record: AuditRecord }): AuditRecord => record;
-const isRepeat = (a: AuditRecord, b?: AuditRecord): boolean =>
-  a.id === b?.id && Math.abs(a.atMs - b.atMs) < repeatMs;
 
 function largestGroup(records: Iterable<AuditRecord>, by: (record: AuditRecord) => string): AuditRecord[] {
   return [...Map.groupBy(records, by).values()].reduce((a, b) => (b.length > a.length ? b : a));

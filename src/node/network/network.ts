@@ -43,7 +43,7 @@ import { OverlayMembership } from "./peers/overlay-membership.ts";
 import { OwnReplicas } from "./local-replicas.ts";
 import { PathMonitor } from "./peers/path-monitor.ts";
 import { MachineAccess } from "./machine-access.ts";
-import { ReconcileLoop } from "./reconcile-loop.ts";
+import { ReconcileLoop } from "../turn/reconcile-loop.ts";
 import { networkFingerprint, PeerTable } from "./peers/peer-table.ts";
 import { PortTable, type PublishedPort } from "./services/port-table.ts";
 import { ServiceTable } from "./services/service-table.ts";

@@ -36,7 +36,6 @@ import { isUnchangedSpec } from "../requests/unchanged-spec.ts";
 import { freshnessCheck } from "../http/stale-reads.ts";
 import { checkOperatorRollback, checkOperatorSpec } from "../permissions/operator-check.ts";
 import { noRecheck } from "../permissions/recheck.ts";
-import { formatDeclaration } from "../users/audit-entries.ts";
 
 /** Escapes in JSON can double the size of a document. */
 const specBody = body(specSchema, {
@@ -102,13 +101,12 @@ export const deploymentEndpoints = [
     response: json("write"),
     changesNoSpec: ({ api, given: spec, headers }) =>
       isUnchangedSpec(api.deployments, spec, { ...pinsOf(headers), ...orderIn(headers, spec) }),
-    async handle({ api, caller, key, given: spec, headers, isGivenUp, findings }) {
+    async handle({ api, caller, key, given: spec, headers, isGivenUp, describe }) {
       assertSameDeployment(spec, key);
       assertNotRedacted(spec);
       await refuseDroppedExposure(headers, api.deployments, spec);
       const options: DeclareOptions = {
-        ...writeOptions({ caller, headers, isGivenUp }),
-        onPrepared: (before, after) => (findings.details = formatDeclaration(before, after)),
+        ...writeOptions({ caller, headers, isGivenUp, describe }),
         createOnly: headers.get("if-none-match") === "*",
         ...pinsOf(headers),
         ...orderIn(headers, spec),
@@ -178,13 +176,8 @@ export const deploymentEndpoints = [
     summary: "Preview what a deployment would lose if its data on a node were abandoned",
     takes: query(nodeQuery),
     response: json("dataAbandoned"),
-    handle: async ({ api, caller, key, given: { node }, headers, isGivenUp }) =>
-      valueOf(
-        await api.deployments.forgetData(key, node, {
-          ...writeOptions({ caller, headers, isGivenUp }),
-          isDryRun: true,
-        }),
-      ),
+    handle: async ({ api, key, given: { node }, ...call }) =>
+      valueOf(await api.deployments.forgetData(key, node, { ...writeOptions(call), isDryRun: true })),
   }),
   endpoint({
     method: "POST",
@@ -218,15 +211,12 @@ export const deploymentEndpoints = [
     response: json("restart"),
     // A program's restart is a repair, as when the tasks add-on reschedules a task.
     changesNoSpec: ({ given, caller }) => given.replica !== undefined || caller.program !== undefined,
-    async handle({ api, caller, key, given: { replica, container }, headers, isGivenUp }) {
+    async handle({ api, key, given: { replica, container }, ...call }) {
       if (replica === undefined)
         return valueOf(
-          await api.deployments.restart(key, {
-            ...writeOptions({ caller, headers, isGivenUp }),
-            ...pinsOf(headers),
-          }),
+          await api.deployments.restart(key, { ...writeOptions(call), ...pinsOf(call.headers) }),
         );
-      valueOf(await api.containers.restart(key, replica, container, { isGivenUp }));
+      valueOf(await api.containers.restart(key, replica, container, { isGivenUp: call.isGivenUp }));
       return {};
     },
   }),
@@ -239,8 +229,8 @@ export const deploymentEndpoints = [
     headers: [idempotent],
     response: json("write"),
     changesNoSpec: ({ given }) => given.kind === "replace-replica",
-    async handle({ api, caller, key, given, headers, isGivenUp }) {
-      const options = writeOptions({ caller, headers, isGivenUp });
+    async handle({ api, caller, key, given, headers, isGivenUp, describe }) {
+      const options = writeOptions({ caller, headers, isGivenUp, describe });
       const isChecked = given.kind === "undo" && caller.role === "operator";
       const recheck = isChecked ? await checkOperatorRollback(api, key, given.to) : noRecheck;
       return valueOf(await recheck(await api.deployments.steer(key, given, options), options));
@@ -296,14 +286,8 @@ export const deploymentEndpoints = [
     takes: noInput,
     headers: [idempotent],
     response: json("write"),
-    handle: async ({ api, caller, key, headers, isGivenUp }) =>
-      valueOf(
-        await api.deployments.steerRun(
-          key,
-          { kind: "begin-run" },
-          writeOptions({ caller, headers, isGivenUp }),
-        ),
-      ),
+    handle: async ({ api, key, ...call }) =>
+      valueOf(await api.deployments.steerRun(key, { kind: "begin-run" }, writeOptions(call))),
   }),
   endpoint({
     method: "POST",
@@ -313,14 +297,10 @@ export const deploymentEndpoints = [
     takes: query(endRunQuery),
     headers: [idempotent],
     response: json("write"),
-    handle: async ({ api, caller, key, given: { expire, ...run }, headers, isGivenUp }) =>
-      valueOf(
-        await api.deployments.steerRun(
-          key,
-          { kind: "end-run", ...run, ...(expire && { expires: true }) },
-          writeOptions({ caller, headers, isGivenUp }),
-        ),
-      ),
+    async handle({ api, key, given: { expire, ...run }, ...call }) {
+      const change = { kind: "end-run", ...run, ...(expire && { expires: true as const }) } as const;
+      return valueOf(await api.deployments.steerRun(key, change, writeOptions(call)));
+    },
   }),
   endpoint({
     method: "GET",

@@ -223,15 +223,19 @@ export interface ApiParts {
 export interface Findings {
   given?: unknown;
   result?: unknown;
-  /** Replaces the details that the log takes from `given`. */
-  details?: string;
+  change?: string;
 }
 
-interface Call<Given> extends ApiParts {
+interface CallParts extends ApiParts {
   readonly caller: Caller;
-  readonly given: Given;
-  readonly findings: Findings;
   readonly witness: RequestObserver;
+  readonly findings: Findings;
+}
+
+interface Call<Given> extends CallParts {
+  readonly given: Given;
+  /** Describes the change for the audit log. */
+  readonly describe: (change: string) => void;
   readonly headers: Headers;
   /** The path parameters, not yet validated. */
   readonly params: Readonly<Record<string, string>>;
@@ -274,15 +278,7 @@ export interface Endpoint<
   Given = unknown,
   Result = unknown,
 > extends Description<M, Path, Kind, Given, Result> {
-  serve(
-    parts: ApiParts & {
-      readonly caller: Caller;
-      readonly witness: RequestObserver;
-      readonly findings: Findings;
-    },
-    request: BunRequest<string>,
-    server: ApiServer,
-  ): Promise<Response | undefined>;
+  serve(parts: CallParts, request: BunRequest<string>, server: ApiServer): Promise<Response | undefined>;
 }
 
 export function endpoint<
@@ -339,6 +335,7 @@ export function endpoint<
           return keyOf(request);
         },
         signal: abort.signal,
+        describe: (change: string) => void (parts.findings.change = change),
         onStale: () => markStale(request),
         isGivenUp: () => isClientGone(request),
       };

@@ -79,13 +79,7 @@ export class ReplicaSocket {
    * Stops accepting connections, waits up to `graceMs` for requests in flight, then closes their connections.
    */
   async close(graceMs: number): Promise<void> {
-    const ended = Promise.all([this.#relay.close(), this.#server.stop(false)]);
-    const { promise: graceOver, resolve } = Promise.withResolvers<void>();
-    const timer = setTimeout(resolve, graceMs);
-    await Promise.race([ended, graceOver]);
-    clearTimeout(timer);
-    this.#relay.closeConnections();
-    void this.#server.stop(true);
+    await this.#relay.close(this.#server, graceMs);
     this.#log.flush();
   }
 
@@ -108,13 +102,8 @@ export class ReplicaSocket {
       read: (over) => over.addEventListener("abort", () => this.#watches.delete(request)),
       ended: (problem, entry) => {
         if (problem !== undefined || request.signal.aborted) this.#watches.delete(request);
-        this.#log.served({
-          route,
-          request,
-          entry,
-          problem,
-          person: caller === this.caller ? null : caller.name,
-        });
+        const person = caller === this.caller ? undefined : caller.name;
+        this.#log.served({ route, request, entry, problem, person });
       },
     };
   };

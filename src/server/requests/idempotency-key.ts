@@ -17,18 +17,16 @@ export const idempotent: HeaderDoc = {
  * Returns the options for a write to a deployment's Raft log. Writes by root carry no caller name, and the
  * event history attributes them to "user".
  */
-export function writeOptions(call: {
-  readonly caller: Caller;
-  readonly headers: Headers;
-  readonly isGivenUp: () => Promise<boolean>;
-}): WriteOptions {
-  const { caller, headers, isGivenUp } = call;
+export function writeOptions(
+  call: { readonly caller: Caller; readonly headers: Headers } & Pick<WriteOptions, "isGivenUp" | "describe">,
+): WriteOptions {
+  const { caller, headers, isGivenUp, describe } = call;
   const key = requestIdOf(headers);
-  if (caller.name === rootCaller.name) return { requestId: key, isGivenUp };
+  if (caller.name === rootCaller.name) return { requestId: key, isGivenUp, describe };
   // A cohort ignores a request ID that it has seen before, so hash the key together with the caller's name.
   // The resulting ID cannot collide with another caller's ID, or with an ID that the agent generates.
   const requestId = sha256Hex(`${caller.name} ${key}`).slice(0, scopedIdDigits);
-  return { requestId, isGivenUp, by: caller.name };
+  return { requestId, isGivenUp, describe, by: caller.name };
 }
 
 function requestIdOf(headers: Headers): string {

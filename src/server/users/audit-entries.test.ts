@@ -7,8 +7,9 @@ import { MusterClient } from "../../client/muster-client.ts";
 import { singleContainer } from "../../model/deployment/template.ts";
 import { ingressKey, statusPort } from "../../model/ingress/status.ts";
 import { programCaller } from "../../model/permissions/program.ts";
+import { formatUpdate } from "../../node/requests/deployments/version-change.ts";
 import { endpoints } from "../routes.ts";
-import { auditedActions, formatDeclaration } from "./audit-entries.ts";
+import { auditedActions } from "./audit-entries.ts";
 
 const node = await createMemoryNode({ images: ["app:1", "app:2"] });
 const root = new MusterClient(node.socketPath);
@@ -56,9 +57,9 @@ test("a working day has one record for each action, without secrets, also after 
     "ann|exec|shop/web|ok|",
     "ann|exec|shop/web|ok|",
     "ann|set secret|shop/key|ok|",
-    "ann|rollout undo|shop/web|ok|to 1",
+    "ann|rollout undo|shop/web|ok|to 1, image app:2 -> app:1",
     "ann|scale|shop/web|ok|replicas 3",
-    "ann|restart|shop/web|ok|",
+    "ann|restart|shop/web|ok|image app:1",
     "ann|stop|shop/web|ok|",
     "ann|delete|shop/web|ok|",
     "ann|delete secret|shop/key|ok|",
@@ -104,7 +105,7 @@ test("an unchanged apply, a plan and the routine writes of programs are not reco
     await ann.muster("plan -f -", manifest("app:2"));
     await ann.muster("scale shop/web 1");
     await gitops.client.stores.put({ namespace: "shop", name: "gitops" }, "status", "ok");
-    await addOn.client.documents.put({ namespace: "shop", name: "notes", content: "" });
+    await addOn.client.documents.put({ namespace: "shop", name: "Lease.web", content: "" });
     await root.forward(ingressKey, { port: statusPort }).catch(() => {});
   });
   expect(lines).toEqual([]);
@@ -194,15 +195,34 @@ test("a machine's departure is recorded before its agent stops", async () => {
   }
 });
 
-test("an apply of a moved tag shows both digests", () => {
-  const spec = { namespace: "a", name: "b", replicas: 1, template: singleContainer({ image: "app" }) };
-  const pinned = (digit: string) => ({
-    spec,
-    pins: [{ image: "app", digest: `sha256:${digit.repeat(64)}`, origin: "registry" as const }],
-  });
-  expect(formatDeclaration(pinned("1"), pinned("2"))).toBe(
-    "image app@sha256:111111111111 -> app@sha256:222222222222",
+test("an apply of a moved tag shows both digests", async () => {
+  const view = await root.inspect({ namespace: "shop", name: "web" });
+  const pins = (digit: string) => [
+    { image: "app:1", digest: `sha256:${digit.repeat(64)}`, origin: "registry" as const },
+  ];
+  expect(formatUpdate({ ...view, pins: pins("1") }, view.spec, pins("2"))).toBe(
+    "image app:1@sha256:111111111111 -> app:1@sha256:222222222222",
   );
+});
+
+test("a change of a Kubernetes Secret or of a secret file is recorded, whatever its name and author", async () => {
+  const withFile = (content: string, replicas: number) =>
+    `name: filed\nimage: web\nreplicas: ${replicas}\nfiles: [{path: /key, secret: true, content: ${content}}]\n`;
+  const put = (client: MusterClient, name: string) =>
+    client.documents.put({ namespace: "shop", name, content: "x" });
+  const lines = await recorded(async () => {
+    await put(addOn.client, "Secret.db");
+    await put(ann.client, "Secret.sh.helm.release.x");
+    for (const text of [withFile("a", 1), withFile("a", 2), withFile("b", 2)])
+      await ann.muster("apply -n shop -f -", text);
+  });
+  expect(lines).toEqual([
+    "muster/addon/0|set secret|shop/Secret.db|ok|",
+    "ann|set secret|shop/Secret.sh.helm.release.x|ok|",
+    "ann|apply|shop/filed|ok|new, image web",
+    "ann|apply|shop/filed|ok|image web, replicas 1 -> 2",
+    "ann|apply|shop/filed|ok|image web, secrets changed",
+  ]);
 });
 
 test("every route that writes or enters a container is audited, unless it is listed here", () => {

@@ -7,10 +7,8 @@ import { rootCaller, sudoHeader, type Caller } from "../../model/permissions/cal
 import { withoutTokens } from "../../model/permissions/token.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { sanitize } from "../../model/sanitize.ts";
-import type { PinnedSpec } from "../../api/deployments.ts";
 import type { Endpoint, Findings } from "../http/endpoint.ts";
 import { idempotent } from "../requests/idempotency-key.ts";
-import { pinFor } from "../../model/images/pin.ts";
 
 const deployment = "/v1/deployments/:namespace/:name";
 
@@ -69,9 +67,8 @@ const detailFields = [
   ...["id", "to", "replicas", "replica", "container", "port", "path", "run", "role", "namespaces", "token"],
   ...["availability", "labels", "taints", "isOpen", "quota", "keep", "halt", "forget", "force", "snapshot"],
 ];
-/** The bookkeeping of `apply`, of operations on namespaces, of Helm and of leader elections. */
-const internalDocument =
-  /^(muster-(releases:|outdated-runs$|unfinished-|volume-list$)|muster:|Secret\.sh\.helm\.release\.|Lease\.)/;
+/** The bookkeeping of `apply`, of operations on namespaces and of leader elections. */
+const internalDocument = /^(muster-(releases:|outdated-runs$|unfinished-|volume-list$)|muster:|Lease\.)/;
 
 export interface AuditedCall extends Findings {
   readonly endpoint: Pick<Endpoint, "method" | "path" | "headers">;
@@ -110,37 +107,22 @@ export function auditEntryOf(
     (endpoint.headers?.includes(idempotent) && request.headers.get("idempotency-key")) || Bun.randomUUIDv7();
   const receipt = [attempt, result["epoch"], result["index"], result["version"], result["etag"]];
   // Failures can repeat without limit, a forwarded port has a request for each connection, and `down` reports twice.
-  const occasion = outcome !== "ok" || ["port-forward", "start down"].includes(action) ? outcome : receipt;
+  const isRepeatable = outcome !== "ok" || ["port-forward", "start down"].includes(action);
+  const occasion = isRepeatable ? [outcome, call.change] : receipt;
   return {
     id: keyedHash(JSON.stringify([caller.name, sudoUser, action, target, details, occasion])).slice(0, 32),
     user: caller.name,
     ...(accountPattern.test(sudoUser) && { sudoUser }),
     ...(typeof owner === "string" && { namespace: clean(owner) }),
-    ...{ action, target, details: clean(call.details ?? details), outcome },
+    ...{ action, target, details: clean([details, call.change].filter(Boolean).join(", ")), outcome },
   };
-}
-
-/** Describes a declaration by its images and its number of replicas. */
-export function formatDeclaration(before: PinnedSpec | undefined, after: PinnedSpec): string {
-  const change = (from: unknown, to: unknown): string => (from && from !== to ? `${from} -> ${to}` : `${to}`);
-  const containersOf = ({ spec }: PinnedSpec) => [
-    ...spec.template.containers,
-    ...spec.template.initContainers,
-  ];
-  const images = containersOf(after).map(({ name, image }) => {
-    const old = before && containersOf(before).find((one) => one.name === name)?.image;
-    const [was, is] = [before, after].map((one) => pinFor(one?.pins, image)?.digest.slice(0, 19));
-    return `image ${was && is && was !== is ? change(`${old}@${was}`, `${image}@${is}`) : change(old, image)}`;
-  });
-  const [was, is] = [before?.spec.replicas ?? after.spec.replicas, after.spec.replicas];
-  return [...(before ? [] : ["new"]), ...images, ...(was === is ? [] : [`replicas ${was} -> ${is}`])].join(
-    ", ",
-  );
 }
 
 function actionOf(verb: string, given: Fields): string {
   if (verb === "scale" && given["replicas"] === 0) return "stop";
   if (verb === "rollout" && "kind" in given) return `rollout ${given["kind"]}`;
+  // Kubernetes objects are stored as documents named KIND.NAME.
+  if (String(given["name"]).startsWith("Secret.")) return verb.replace("document", "secret");
   return "oneOff" in fieldsOf(given["template"]) ? "run once" : verb;
 }
 
@@ -149,8 +131,7 @@ function isRoutine(route: string, { program }: Caller, given: Fields): boolean {
   if (route.endsWith("/forward"))
     return `${namespace}/${name}` === ingressName && given["port"] === statusPort;
   if (route.includes("/values/")) return program !== undefined;
-  if (route.includes("/documents/"))
-    return program?.api === "fleet" || (internalDocument.test(name) && given["alias"] === undefined);
+  if (route.includes("/documents/")) return internalDocument.test(name) && given["alias"] === undefined;
   if (program?.api === "fleet" && /\/snapshots(\/archive)?$/.test(route)) return true;
   return (given["dryRun"] ?? fieldsOf(given["archive"])["dryRun"]) === true;
 }

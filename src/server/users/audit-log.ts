@@ -11,7 +11,7 @@ export interface LoggedCall {
   readonly entry: AuditEntry | undefined;
   readonly problem: Problem | undefined;
   /** The user on whose behalf a program made the request. */
-  readonly person?: string | null;
+  readonly person?: string | undefined;
 }
 
 const textMax = 200;
@@ -33,11 +33,11 @@ export class AuditLog {
     this.#subject = kind === "person" ? "a user" : "a program";
   }
 
-  served({ route: { needs, method }, request, entry, problem, person: user }: LoggedCall): void {
+  served({ route: { needs, method }, request, entry, problem, person }: LoggedCall): void {
     const fields = {
       request: `${method} ${withoutTokens(new URL(request.url).pathname).slice(0, textMax)}`,
       ...(entry && { action: entry.action, target: entry.target, details: entry.details }),
-      ...(typeof user === "string" ? { person: user.slice(0, textMax) } : {}),
+      ...(person && { person: person.slice(0, textMax) }),
     };
     if (problem?.code === "forbidden") return this.refused(problem, fields);
     const other = entry?.action === "export volume" ? "exported a volume" : "requested a change";

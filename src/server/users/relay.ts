@@ -5,6 +5,7 @@
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { Problem } from "../../model/problems/problem.ts";
+import type { ApiServer } from "../http/requests.ts";
 
 /**
  * Up to `refusedMax` connections over the limit get an error response and stay open for `refusedMs`. Any
@@ -45,15 +46,19 @@ export class Relay {
     return this.#connections.size;
   }
 
-  /** Closes all current connections. */
-  closeConnections(): void {
-    for (const socket of [...this.#connections].flat()) socket.destroy();
-    for (const socket of this.#refused) socket.destroy();
-  }
-
-  /** Stops accepting connections, and resolves when the last open connection has closed. */
-  close(): Promise<void> {
-    return new Promise((resolve) => this.#server.close(() => resolve()));
+  /**
+   * Closes the relay and its HTTP server. New connections are refused at once. Requests in flight get `graceMs`
+   * after `graceStart` has resolved.
+   */
+  async close(server: ApiServer, graceMs: number, graceStart?: Promise<void>): Promise<void> {
+    const ended = Promise.all([new Promise((resolve) => this.#server.close(resolve)), server.stop(false)]);
+    await graceStart;
+    const { promise: graceOver, resolve } = Promise.withResolvers<void>();
+    const timer = setTimeout(resolve, graceMs);
+    await Promise.race([ended, graceOver]);
+    clearTimeout(timer);
+    for (const socket of [...[...this.#connections].flat(), ...this.#refused]) socket.destroy();
+    void server.stop(true);
   }
 
   #accept(client: Socket): void {

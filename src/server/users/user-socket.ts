@@ -87,17 +87,10 @@ export class UserSocket {
   async close(graceMs: number): Promise<void> {
     if (this.#stage === "open") this.#directory.unpublish(this.caller.name);
     this.#stage = "closed";
-    const ended = Promise.all([this.#relay.close(), this.#server.stop(false)]);
-    if (this.#accessChanges.size > 0) {
-      await Promise.all(this.#accessChanges);
-      await Bun.sleep(responseFlushMs);
-    }
-    const { promise: graceOver, resolve } = Promise.withResolvers<void>();
-    const timer = setTimeout(resolve, graceMs);
-    await Promise.race([ended, graceOver]);
-    clearTimeout(timer);
-    this.#relay.closeConnections();
-    void this.#server.stop(true);
+    const changes = [...this.#accessChanges];
+    const responded =
+      changes.length > 0 ? Promise.all(changes).then(() => Bun.sleep(responseFlushMs)) : undefined;
+    await this.#relay.close(this.#server, graceMs, responded);
     this.#log.flush();
   }
 

@@ -225,7 +225,8 @@ async function printProblems(
 /** Parses a Raft log index, either as `EPOCH.INDEX` (as `muster events` prints it) or as `INDEX`. */
 function parseIndex(text: string): Outcome<number, string> {
   const index = parseCount(text.replace(/^\d+\./, ""));
-  return index.ok ? index : { ok: false, error: "is not a log index such as 12 or 1.12" };
+  const error = "is not a log index such as 12 or 1.12; muster audit --since lists changes by time";
+  return index.ok ? index : { ok: false, error };
 }
 
 function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): string {

@@ -72,6 +72,7 @@ import {
   type ListedDeployment,
 } from "../../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { formatRollback, formatUpdate } from "./version-change.ts";
 import { prepareSpec } from "./prepare-spec.ts";
 import { unlistedPortProblem } from "../../../model/network/endpoint-access.ts";
 import { withStoredReach } from "./stored-reach.ts";
@@ -372,6 +373,7 @@ export class DeploymentRequests implements DeploymentsApi {
       const held = await this.#declaredIn(record);
       if (!held.ok) return held;
       const pins = await nextPins(this.#ports, undefined, held.value, options);
+      options.describe?.(formatUpdate(held.value, held.value.spec, pins.pins));
       const write = () => this.#change(record, timed, { kind: "restart", ...pins });
       return this.#admission.passRestart(held.value.spec, options, write);
     });
@@ -415,6 +417,7 @@ export class DeploymentRequests implements DeploymentsApi {
     }
     if (change.kind !== "undo") return this.change(key, options, change);
     const found = await this.inspect(key);
+    if (found.ok) options.describe?.(formatRollback(found.value, change.to));
     const problem = found.ok ? awaitedDataProblem(found.value) : undefined;
     return problem === undefined ? this.change(key, options, change, change) : refused(problem);
   }

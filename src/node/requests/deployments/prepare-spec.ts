@@ -10,14 +10,8 @@ import { deploymentIdOf, templateHashOf } from "../../../wire/encoding/digest.ts
 import { omitsContent, reusingCiphertexts, sealedSpec } from "../../cohorts/specs/sealed-spec.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import { shareData, type SharedDataPorts } from "../volumes/shared-data.ts";
-import {
-  firstPins,
-  nextPins,
-  pinHistoryOf,
-  withLoadedPins,
-  type CurrentDeployment,
-  type TagsPorts,
-} from "./image-tags.ts";
+import { firstPins, nextPins, withLoadedPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
+import { formatUpdate } from "./version-change.ts";
 import { orderOf } from "../../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { WithDeadline } from "../../cohorts/routing/write-deadline.ts";
@@ -82,7 +76,7 @@ export async function prepareSpec(
     current === "absent" || current === "deleted"
       ? firstPins(spec, await withLoadedPins(ports, spec, options))
       : await nextPins(ports, spec, held, options);
-  options.onPrepared?.(held && { ...pinHistoryOf(held), spec: held.spec }, { spec, ...pins });
+  options.describe?.(formatUpdate(held, spec, pins.pins));
   const flag = isAdding && behind.length === 0 && ({ isUnconfirmed: true } as const);
   return ok({ spec, templateHash: templateHashOf(spec.template), ...pins, ...orderOf(options), ...flag });
 }

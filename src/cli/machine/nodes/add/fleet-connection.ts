@@ -1,10 +1,10 @@
 /** The connection of `node add` to the fleet, which can revoke an invite even after Ctrl-C. */
 import { AgentUnreachable, CommandFailure } from "../../../../client/failures.ts";
-import { MusterClient } from "../../../../client/muster-client.ts";
+import type { MusterClient } from "../../../../client/muster-client.ts";
 import { refuseOutdatedFleet } from "../../../../client/queries/outdated-fleet.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import { remoteFor } from "../../../remote/remote.ts";
-import { callersSocket, type AgentFlags } from "../../../root.ts";
+import { connect, type AgentFlags } from "../../../root.ts";
 import { isLinux } from "../../../linux-commands.ts";
 import type { CliContext, Remote } from "../../../terminal/console.ts";
 import { SeveralFailures } from "../../../terminal/failure.ts";
@@ -26,8 +26,7 @@ export class FleetConnection {
     this.#flags = flags;
     this.#context = context;
     this.#remote = remote;
-    this.client =
-      remote?.client ?? new MusterClient(callersSocket(flags, context), context.console.interrupted);
+    this.client = remote?.client ?? connect(flags, context);
   }
 
   /** Rejects unless an agent responds, lets the user create invites, and can share a fleet with this release. */
