@@ -3,6 +3,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { parseSince } from "../replicas/since.ts";
 import { connect, explicitNamespace, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 
@@ -12,10 +13,15 @@ export function registerAudit(program: Program, context: CliContext): void {
     .command("audit")
     .option("--since <time>", "start at this time: a duration such as 1d, or 2026-01-31T12:00:00Z", time)
     .option("--until <time>", "end before this time, which is written as for --since", time)
-    .option("--user <name>", "show only this user, token or program")
+    .option("--user <name>", "show only this user, token or program (NAMESPACE/NAME)")
     .option("-A, --all-namespaces", "show all namespaces and the fleet (default, unless a namespace is set)")
     .action(async ({ allNamespaces, ...filter }, command) => {
       const flags = command.optsWithGlobals();
+      if ((filter.since ?? 0) >= (filter.until ?? Infinity))
+        throw usageFailure(
+          "--since is not before --until",
+          "a duration counts back from now: --since 1h --until 1m",
+        );
       const namespace = allNamespaces ? undefined : explicitNamespace(command, flags, context);
       const view = await connect(flags, context).audit(omitUndefined({ ...filter, namespace }));
       const { records, unreachable, isTruncated } = view;
@@ -24,7 +30,9 @@ export function registerAudit(program: Program, context: CliContext): void {
       );
       const note = (text: string): Promise<void> => context.console.writeError(`note: ${text}\n`);
       if (unreachable.length > 0)
-        await note(`no response from ${unreachable.join(", ")}; records may be missing`);
+        await note(
+          `no response from ${unreachable.join(", ")} (down, or an earlier release); records may be missing`,
+        );
       if (isTruncated && records[0])
         await note(
           `there are older records; continue with --until ${new Date(records[0].atMs + 1).toISOString()}`,

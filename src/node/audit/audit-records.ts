@@ -161,7 +161,7 @@ export class AuditRecords implements AuditApi {
     const matches = (one: AuditRecord): boolean =>
       one.atMs >= since &&
       one.atMs < until &&
-      (user === undefined || user === one.user || user === one.sudoUser) &&
+      (user === undefined || [one.user, one.sudoUser, one.user.replace(/\/\d+$/, "")].includes(user)) &&
       (namespace === undefined || namespace === one.namespace) &&
       (within === undefined || (one.namespace !== undefined && anySelects(within.namespaces, one.namespace)));
     return this.#held.values().map(recordOf).filter(matches).toArray().toSorted(byTime).slice(-limit);

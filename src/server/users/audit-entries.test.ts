@@ -182,6 +182,7 @@ test("--since includes its time, and --until excludes it", async () => {
   const [first, second] = records.map(({ atMs }) => new Date(atMs).toISOString());
   const { out } = await node.muster(`audit --since ${first} --until ${second} --json`);
   expect(JSON.parse(out).records).toEqual(records.slice(0, 1));
+  expect(await node.muster("audit --since 1m --until 1h")).toMatchObject({ code: 2, out: "" });
 });
 
 test("a machine's departure is recorded before its agent stops", async () => {
@@ -223,6 +224,7 @@ test("a change of a Kubernetes Secret or of a secret file is recorded, whatever 
     "ann|apply|shop/filed|ok|image web, replicas 1 -> 2",
     "ann|apply|shop/filed|ok|image web, secrets changed",
   ]);
+  expect((await root.audit({ user: "muster/addon" })).records).toMatchObject([{ user: "muster/addon/0" }]);
 });
 
 test("every route that writes or enters a container is audited, unless it is listed here", () => {
