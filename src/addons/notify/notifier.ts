@@ -195,6 +195,13 @@ export class Notifier {
       const finding = current?.serving === "yes" ? { ...waiting.finding, health: current } : waiting.finding;
       const { about, name, state, headline, details, health, isGone, hit = [] } = finding;
       const item = { key: subject, about, name, headline, details, severity: severityOf(finding) };
+      // The requests may have merely stopped, which proves no health.
+      if (
+        state !== "unwell" &&
+        health?.serving === "yes" &&
+        this.#reported.get(subject)?.marks.includes(requestsMark)
+      )
+        item.headline = `${name} has no failing requests any more`;
       if (state !== "unwell") return { ...item, state: "well", ...(isGone && { isGone }) };
       this.#markReported(subject, finding, nowMs);
       const outcomes = replicaOutcomesOf(fleetState, subject as NodeId, hit);

@@ -141,7 +141,9 @@ test("failing requests are reported within 6 s, once, and a change of the leader
   expect(texts(after(6, failing("web")))).toEqual([expect.stringContaining("100% of requests fail")]);
   expect([...after(60, failing("web", 80)), ...after(44, healthy("web"))]).toEqual([]);
   expect(after(60, failing("web"))).toEqual([]);
-  expect(texts(after(60, healthy("web")))).toEqual(["shop is serving\nshop/web is healthy again"]);
+  expect(texts(after(60, healthy("web")))).toEqual([
+    "shop is serving\nshop/web has no failing requests any more",
+  ]);
 });
 
 test("a stopped and then deleted dependency is reported once each, also during a reported outage", () => {
