@@ -35,6 +35,8 @@ const imageWith = (status: number) => ({
 const sites = { web: { replicas: 2 }, wiki: { mounts: ["data:/data"] }, blog: {} };
 type Site = keyof typeof sites;
 const hostOf = (site: Site): string => `${site}.example.org`;
+/** A busy host can hold back the reports for longer than an update waits by default. The model test covers that wait. */
+const patient = { update: { watch: "2m" } };
 const figures = String.raw`[1-9]\d* of \d+ requests failed, against 0 of [1-9]\d* in the previous version`;
 
 describe.skipIf(missing.length > 0)("releases under traffic", () => {
@@ -93,7 +95,7 @@ describe.skipIf(missing.length > 0)("releases under traffic", () => {
     expect(await release("web", "good", { env: { RELEASE: "2" } })).toMatchObject({ code: 0 });
     const { templateHash } = await lab.fleet.inspect("n1", "web");
 
-    const { code, errors } = await release("web", "bad");
+    const { code, errors } = await release("web", "bad", patient);
     expect(errors).toMatch(new RegExp(`failed and was rolled back: ${figures}`));
     expect(errors).toContain("muster logs default/web --since 1h");
     expect(code).toBe(1);
@@ -106,14 +108,14 @@ describe.skipIf(missing.length > 0)("releases under traffic", () => {
 
   test("a release that answers 500 on writable data is reported, and stays until a user undoes it", async () => {
     await using _client = await startTraffic("wiki");
-    const { code, errors } = await release("wiki", "bad");
+    const { code, errors } = await release("wiki", "bad", patient);
     expect(errors).toMatch(new RegExp(`may have changed the data: ${figures}`));
     expect(errors).toContain("muster rollout undo");
     expect(code).toBe(1);
     expect(await muster("rollout", "status", "wiki")).toMatch(new RegExp(`site:bad.*${figures}`, "s"));
     expect((await visit("wiki")).errors).toContain("500");
 
-    await muster("rollout", "undo", "wiki", "--wait");
+    await muster("rollout", "undo", "wiki");
     await waitFor("the earlier version answers", async () => (await visit("wiki")).code === 0);
   });
 
