@@ -193,10 +193,12 @@ describe.skipIf(missing.length > 0 || !canReplicate("the examples"))("the exampl
         expr.replaceAll("$__rate_interval", "1m").replaceAll(/\$(namespace|deployment)/g, ".*"),
       ),
     );
+    // This lab has no ingress. sim/observability/requests.test.ts covers the metrics of requests.
+    const needsIngress = /muster_deployment_((requests|errors)_per_second|latency_(median|p95)_seconds)/;
     // Use one request, since each costs a process. The response names the queries without data.
-    const empty = queries.map(
-      (query, at) => `label_replace(absent(count(${query})), "query", "${at}", "", "")`,
-    );
+    const empty = queries
+      .filter((query) => !needsIngress.test(query))
+      .map((query, at) => `label_replace(absent(count(${query})), "query", "${at}", "", "")`);
     await untilPage(home, `9090/api/v1/query?query=${encodeURIComponent(empty.join(" or "))}`, (text) =>
       text.includes('"result":[]'),
     );
